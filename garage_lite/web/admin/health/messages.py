@@ -13,9 +13,27 @@ _TEST: Final = "alert.test"
 
 
 class AlertMessage(NamedTuple):
-    title: str
+    cluster: str
+    """The cluster's display name, or ""."""
     text: str
     event: dict[str, Any]
+    sentence: str
+    """The beginning of `text`."""
+
+    @property
+    def title(self) -> str:
+        """A single line, even if the names in it contain control characters."""
+        return _one_line(f"{self._label} {self.sentence}")[:200]
+
+    @property
+    def labelled_text(self) -> str:
+        """The text for a channel that has no separate title."""
+        rest = self.text.removeprefix(self.sentence)
+        return _one_line(f"{self._label} {self.sentence}") + rest.rstrip()
+
+    @property
+    def _label(self) -> str:
+        return f"[{self.cluster or 'Garage Lite'}]"
 
 
 def event_json(event: HealthEvent) -> dict[str, Any]:
@@ -35,7 +53,7 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     lines = [sentence]
     if event.turn is not Transition.ENDED:
         lines += ["", translate(language, f"alert.{event.about.kind.value}.safe")]
-    return AlertMessage(_title(sentence, cluster), "\n".join(lines) + "\n", event_json(event))
+    return AlertMessage(cluster, "\n".join(lines) + "\n", event_json(event), sentence)
 
 
 def sentence_of(event: HealthEvent, language: str) -> str:
@@ -51,7 +69,7 @@ def notice_text(kind: str, names: Sequence[str], language: str = "en") -> str:
 
 def sample_message(language: str, cluster: str, node: str) -> AlertMessage:
     sentence = translate(language, _TEST, name=node)
-    return AlertMessage(_title(sentence, cluster), sentence + "\n", {"kind": "test", "node": node})
+    return AlertMessage(cluster, sentence + "\n", {"kind": "test", "node": node}, sentence)
 
 
 def _values(event: HealthEvent) -> dict[str, Any]:
@@ -61,7 +79,5 @@ def _values(event: HealthEvent) -> dict[str, Any]:
     return {**blank, **event.about.detail}
 
 
-def _title(sentence: str, cluster: str) -> str:
-    """Return a single-line title, even if the names in it contain control characters."""
-    first = f"[{cluster or 'Garage Lite'}] {sentence}"
-    return "".join(letter if letter.isprintable() else " " for letter in first)[:200]
+def _one_line(text: str) -> str:
+    return "".join(letter if letter.isprintable() else " " for letter in text)

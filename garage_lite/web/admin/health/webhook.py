@@ -61,10 +61,10 @@ async def post(webhook: Webhook, message: AlertMessage) -> None:
 
 
 def _body(webhook: Webhook, message: AlertMessage) -> bytes:
+    text = message.labelled_text
     if webhook.plain:
-        return f"{message.title}\n\n{message.text}".encode()
+        return f"{text}\n".encode()
     # Each chat service reads one of these fields and ignores the others.
-    text = f"{message.title}\n{message.text}".strip()
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 

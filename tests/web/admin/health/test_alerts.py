@@ -112,6 +112,8 @@ async def test_an_event_is_sent_once_when_it_begins_and_when_it_ends(lone: Lone)
     told = json.loads(body)
     assert kind == "application/json" and told["event"]["kind"] == "disk_full"
     assert "Un disque de attic est plein" in told["text"] == told["content"]
+    assert told["text"].startswith("[Garage Lite] Un disque") and "\n\n" in told["text"]
+    assert told["text"].count("Un disque de attic") == 1
     letter = message_from_string(letters[0], policy=default)
     assert letter["To"] == "b@example.org, c@example.org"
     assert "[Garage Lite] Un disque de attic est plein" in letter["Subject"]
@@ -131,7 +133,9 @@ async def test_what_could_not_be_sent_is_sent_later(lone: Lone) -> None:
         await watcher.check()
     texts = [body for _, body in hook.got]
     assert len(texts) == 3 and texts[0] == texts[2] and "test alert" in texts[1]
-    assert "A disk of attic is full" in texts[2] and hook.got[2][0].startswith("text/plain")
+    assert texts[2].count("A disk of attic is full") == 1 and hook.got[2][0].startswith(
+        "text/plain"
+    )
 
 
 async def test_what_can_not_be_noted_everywhere_is_told_all_the_same(
@@ -197,5 +201,5 @@ async def test_settings_that_can_not_work_are_refused(lone: Lone, body: dict[str
 )
 async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> None:
     with pytest.raises(NotSent) as failure:
-        await post(Webhook(url), AlertMessage("title", "text", {}))
+        await post(Webhook(url), AlertMessage("", "text", {}, "text"))
     assert failure.value.message == told
