@@ -88,6 +88,8 @@ class Summary:
     objects: int
     object_bytes: int
     blocks: int
+    run: int = 0
+    """The node's `Schedule.run` in this generation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,10 @@ class Generation:
 class Index(NamedTuple):
     owner: Owner
     generations: tuple[Generation, ...] = ()
+
+    @property
+    def run(self) -> int | None:
+        return self.generations[0].summary.run if self.generations else None
 
     def with_generation(self, new: Generation) -> Index:
         """Return the index after a run. An incomplete generation never replaces a complete one."""

@@ -92,7 +92,9 @@ class BackupService:
         """Change the record. A node whose metadata takes no writes must still be backed up, so
         the change then lasts only until the node stops."""
         async with self._recording:
-            self.record = change(self.record)
+            before, self.record = self.record, change(self.record)
+            if self.record is before:
+                return
             try:
                 await self._node.state.set(STATE_NAME, self.record.encode())
             except GarageLiteError as error:
@@ -148,19 +150,21 @@ class BackupService:
         path = "/" + "/".join(part for part in path.split("/") if part not in ("", "."))
         folder, schedule = Folder(self._host.files, path), self.record.schedule
         is_same = schedule is not None and schedule.folder == path
+        found: int | None = 0
         try:
             check_single_node(self._node.layout.history, self._node.key)
             async with threads(1) as (run, locks):
                 with folder.explaining_errors():
                     if not (is_same and self.progress is not None):  # the run has claimed it
-                        await run(claim, self._host, folder, await self._claimant(), locks, force)
+                        claimant = await self._claimant()
+                        found = (await run(claim, self._host, folder, claimant, locks, force)).run
                     mount = await run(self._host.mount_point, path)
                 await run(self._parts.remember_mount, path, mount)
         except BackupFailed as error:
             is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
             raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
         now_ms = self._now_ms()
-        await self._store_schedule(lambda record: record.scheduled(path, interval_s, now_ms))
+        await self._store_schedule(lambda record: record.scheduled(path, interval_s, now_ms, found))
         if not is_same:
             self._cancel_run()
 
@@ -276,11 +280,19 @@ class BackupService:
     async def _back_up(self, path: str) -> None:
         folder = Folder(self._host.files, path)
         with folder.explaining_errors():
-            if await asyncio.to_thread(folder.read_index) is None:
-                raise BackupFailed(
-                    f"The backup folder {path} is missing or empty. Connect and mount its disk."
-                    " For a new disk, set the schedule again."
-                )
+            index = await asyncio.to_thread(folder.read_index)
+        if index is None:
+            raise BackupFailed(
+                f"The backup folder {path} is missing or empty. Connect and mount its disk."
+                " For a new disk, set the schedule again."
+            )
+        is_own = index.owner == (await self._claimant()).owner  # `create` refuses any other
+        if is_own and (index.run or 0) > self.record.run:
+            raise BackupFailed(
+                f"{path} holds a newer backup than the one that this node was restored from, or"
+                " another copy of the node writes to it. It was left unchanged. To replace it, set"
+                " the schedule again. To keep it, choose another folder."
+            )
         async with self.source() as source:
             created = await create(self._host, source, path, self._report)
         if not created.generation.is_complete:

@@ -29,9 +29,9 @@ from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, parse_file_number
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import BackupRecord, GoodBackup
+from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import KIB, MIB
@@ -165,8 +165,12 @@ class Metadata:
         rows = table_rows(self.rows, Table.BUCKET)
         buckets = sum(not Bucket.decode(bucket_of(key), value).deleted for key, value in rows)
         blocks = sum(1 for _ in self._referenced(None))
+        try:
+            run = BackupRecord.decode(self.rows.get(state_row(STATE_NAME)) or None).run
+        except DamagedRow:  # `damage` reports it
+            run = 0
         return Summary(
-            made_ms, hostname, __version__, buckets, total.objects, total.total_bytes, blocks
+            made_ms, hostname, __version__, buckets, total.objects, total.total_bytes, blocks, run
         )
 
     def read(self, name: str, offset: int) -> bytes:
@@ -267,6 +271,8 @@ class LocalSource:
         parts = self._parts
         await self._run(parts.remember_mount, folder, mount)
         made_ms = parts.host.clock.now_us() // 1000
+        if self._record is not None:
+            await self._record(lambda record: record.begun(folder, made_ms))
         with _explaining_errors():
             settings = await self._run(
                 collect, parts.host, parts.config, parts.key, parts.console_directory

@@ -458,6 +458,48 @@ async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
         assert not node.service.record.is_due(now_ms() + 10**9)
 
 
+@simulated
+async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_backup():
+    host = SimHost()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.put(a=content(1))
+        await node.service.set_schedule("/usb/hourly", HOUR, False)
+        await asyncio.sleep(60)
+        await node.back_up()
+        await node.put(b=content(2))
+        await asyncio.sleep(HOUR)
+    other = host.new_machine()
+    await other.restore()
+    newer = other.contents("/usb/hourly")
+    async with other.running() as node, in_background(node.service.run_schedule()):
+        await node.back_up()
+        await asyncio.sleep(60)
+        assert "holds a newer backup" in node.service.record.failure.message
+        assert other.contents("/usb/hourly") == newer
+        await node.service.set_schedule("/usb/hourly", HOUR, False)
+        await asyncio.sleep(60)
+        assert describe(other.files, "/usb/hourly").summary.objects == 1
+
+
+@simulated
+async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_new_disk():
+    host = SimHost()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, HOUR, False)
+        await asyncio.sleep(60)
+    other = host.new_machine()
+    await other.restore()
+    async with other.running() as node:
+        await node.put(a=content(1))
+        async with in_background(node.service.run_schedule()):
+            await asyncio.sleep(60)
+            assert describe(other.files, FOLDER).summary.objects == 1
+            other.files.rename(FOLDER, "/usb/old")
+            await node.service.set_schedule(FOLDER, HOUR, False)
+            await asyncio.sleep(60)
+            assert describe(other.files, FOLDER).summary.objects == 1
+
+
 # --- a snapshot and a copy of the data directory
 
 

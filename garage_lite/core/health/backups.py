@@ -24,6 +24,9 @@ class Schedule(NamedTuple):
     """When the folder was chosen."""
     good_ms: int | None = None
     """The time of the newest complete backup in the folder."""
+    run: int = 0
+    """Grows before each run into the folder, and is stored in its backup. If the folder has a
+    greater number than the node, the node has gone back to an older state."""
 
 
 class GoodBackup(NamedTuple):
@@ -78,19 +81,33 @@ class BackupRecord:
     def is_overdue(self, now_ms: int) -> bool:
         if self.schedule is None:
             return False
-        _, interval_s, since_ms, good_ms = self.schedule
+        _, interval_s, since_ms, good_ms, _ = self.schedule
         allowed_s = interval_s + max(interval_s // 2, GRACE_SECONDS_MIN)
         return now_ms > (since_ms if good_ms is None else good_ms) + 1000 * allowed_s
 
     def overdue_folder(self, now_ms: int) -> str | None:
         return self.schedule.folder if self.schedule and self.is_overdue(now_ms) else None
 
-    def scheduled(self, folder: str, interval_s: int, now_ms: int) -> BackupRecord:
-        if self.schedule is not None and self.schedule.folder == folder:
-            schedule = self.schedule._replace(interval_s=interval_s)
+    @property
+    def run(self) -> int:
+        return 0 if self.schedule is None else self.schedule.run
+
+    def scheduled(
+        self, folder: str, interval_s: int, now_ms: int, run_found: int | None = 0
+    ) -> BackupRecord:
+        """`run_found` is the run number of the backup in the folder, or None if it has none."""
+        run = max(self.run, run_found or 0)
+        if self.schedule and self.schedule.folder == folder and run_found is not None:
+            schedule = self.schedule._replace(interval_s=interval_s, run=run)
         else:
-            schedule = Schedule(folder, interval_s, now_ms)
+            schedule = Schedule(folder, interval_s, now_ms, run=run)
         return replace(self, schedule=schedule, failure=None)
+
+    def begun(self, folder: str, now_ms: int) -> BackupRecord:
+        """The number follows the clock, so that two copies of a node don't use the same one."""
+        if self.schedule is None or self.schedule.folder != folder:
+            return self
+        return replace(self, schedule=self.schedule._replace(run=max(self.run + 1, now_ms)))
 
     def succeeded(self, backup: GoodBackup) -> BackupRecord:
         if self.schedule is None or self.schedule.folder != backup.folder:
