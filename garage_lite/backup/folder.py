@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import heapq
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -39,10 +40,10 @@ from garage_lite.backup.format import (
     metadata_path,
     owner_of,
 )
-from garage_lite.backup.host import Host, is_within, parent_of
+from garage_lite.backup.host import Host, is_within, nearest_existing, parent_of
 from garage_lite.core.block.format import StoredBlock, compressed, parse_name
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
-from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX, MIB
@@ -52,10 +53,15 @@ _INDEX_BYTES_MAX: Final = 64 * MIB
 _TEMPORARY: Final = ".new"
 _IGNORED: Final = (
     *("lost+found/", "System Volume Information/", "$RECYCLE.BIN/", ".DS_Store", ".Trash"),
-    *(".fseventsd/", ".Spotlight-V100/", f"{INDEX_COPY}{_TEMPORARY}"),
+    *(".fseventsd/", ".Spotlight-V100/", ".TemporaryItems/", ".DocumentRevisions-V100/", "._"),
+    *(".VolumeIcon.icns", "desktop.ini", "Thumbs.db", "LOST.DIR/", "@eaDir/", "#recycle/"),
+    f"{INDEX_COPY}{_TEMPORARY}",
 )
 """The beginnings of the names that an empty folder may have: those that operating systems create,
 and an unfinished first index."""
+_OWN_NAMES: Final = (INDEX, INDEX_COPY, DAMAGE_FOUND, METADATA, BLOCKS)
+_HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
+"""A missing directory directly below one of these is probably a disk that is not mounted."""
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR})
 
 
@@ -329,9 +335,13 @@ def claim(
     if not files.exists(path):
         _check_mounted(host, path, claimant, force)
         if not files.exists(parent_of(path)):
-            raise BackupFailed(
-                f"{parent_of(path)} does not exist. Mount its disk, or create the folder first."
-            )
+            above = nearest_existing(files, path)
+            is_system = _HOLDS_MOUNTS.fullmatch(above) and host.mount_point(above) in ("/", "/run")
+            if not force and (is_system or path in claimant.mounts):
+                raise BackupFailed(
+                    f"{parent_of(path)} does not exist. Mount its disk, or create the folder first."
+                )
+            make_directory_durably(files, parent_of(path))
         files.make_directory(path)
     locks.enter_context(host.lock_folder(path, to_write=True))
     if not host.may_write(path):
@@ -363,7 +373,7 @@ def claim(
         )
     elif files.exists(f"{path}/{INDEX}"):
         # Root may be updating the folder of the node's schedule.
-        locks.enter_context(host.keeping_owner(path, INDEX))
+        locks.enter_context(host.keeping_owner(path, _OWN_NAMES))
     return index
 
 

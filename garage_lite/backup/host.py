@@ -88,28 +88,34 @@ class Host:
     def give(self, path: str, user: User, *, recursive: bool) -> None:
         """Change the owner of a file or directory. Links inside a directory are not followed."""
         os.chown(path, *user)
-        if not recursive:
-            return
-        for _, directories, names, descriptor in os.fwalk(self.resolve(path)):
-            for name in (*directories, *names):
-                os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
+        if recursive:
+            _give_below(self.resolve(path), user)
 
     @contextlib.contextmanager
-    def keeping_owner(self, directory: str, name: str) -> Iterator[None]:
-        """As root, give the files created in `directory` to the user who owns its file `name`."""
-        before = os.lstat(f"{directory}/{name}")
+    def keeping_owner(self, directory: str, names: Sequence[str]) -> Iterator[None]:
+        """As root, give these entries of `directory` and all below them to the user who owned the
+        first one before. Links are not followed."""
+        before = os.lstat(f"{directory}/{names[0]}")
         try:
             yield
         finally:
             if before.st_uid and not os.geteuid():
                 # A disk without owners may refuse, and one that was unplugged has no such file.
                 with contextlib.suppress(PermissionError, FileNotFoundError):
-                    os.lstat(f"{directory}/{name}")
-                    self.give(directory, (before.st_uid, before.st_gid), recursive=True)
+                    _give_below(self.resolve(directory), (before.st_uid, before.st_gid), names)
 
     def sync(self) -> None:
         """Make the changes of `give` durable."""
         os.sync()
+
+
+def _give_below(top: str, user: User, only: Sequence[str] | None = None) -> None:
+    for path, directories, names, descriptor in os.fwalk(top):
+        if only is not None and path == top:
+            directories[:] = [name for name in directories if name in only]
+            names[:] = [name for name in names if name in only]
+        for name in (*directories, *names):
+            os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
 
 
 def parent_of(path: str) -> str:

@@ -12,6 +12,9 @@ from blake3 import blake3
 
 from garage_lite.backup import remote
 from garage_lite.backup.format import BackupFailed, block_path
+from garage_lite.backup.host import Host
+from garage_lite.cli.local.backup import _showing_progress
+from garage_lite.core.health.backups import Progress
 from garage_lite.web.admin.openapi import document
 from tests.backup.machine import command, until
 from tests.backup.test_engine import simulated
@@ -72,6 +75,15 @@ def test_a_killed_command_or_node_ends_the_run(machine):
             running.kill()
     until(lambda: not snapshot.exists())
     assert "0 objects" in command("backup", "verify", folder, check=True).stdout
+
+
+def test_a_log_shows_the_progress_of_a_short_run(capsys):
+    with _showing_progress(Host()) as report:
+        for done in range(1001):
+            report(Progress("blocks", done, 1000))
+    assert {str(n) for n in range(0, 101, 10)} <= set(
+        re.findall(r"(\d+)%", capsys.readouterr().err)
+    )
 
 
 @simulated

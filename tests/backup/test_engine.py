@@ -270,7 +270,7 @@ async def test_bad_folders_are_refused_and_left_unchanged():
             "/usb/newer": "newer version",
             "/usb/garbled": "damaged or missing",
             "/usb/foreign": "not empty",
-            "/usb/no/parent": "/usb/no does not exist",
+            "/mnt/usb/backup": "/mnt/usb does not exist",
             "/node/data/backup": "inside the node's directory",
         }.items():
             with pytest.raises(BackupFailed, match=message):
@@ -283,6 +283,22 @@ async def test_bad_folders_are_refused_and_left_unchanged():
         with pytest.raises(BackupFailed, match=message):
             describe(other.files, path)
     assert other.contents("/usb") == before
+
+
+@simulated
+async def test_parents_are_created_unless_they_may_be_a_missing_disk():
+    host = SimHost()
+    host.write("/media/ann/other/letter.txt", b"Dear")
+    for name in ("._.DS_Store", ".TemporaryItems/x", "desktop.ini"):
+        host.write(f"/usb/shared/{name}", b"")
+    async with host.running() as node:
+        for path in ("/usb/backups/attic/monday", "/usb/shared"):
+            assert (await node.back_up(path=path)).generation.is_complete
+        host.files.rename("/usb/backups", "/usb/moved")
+        for path in ("/usb/backups/attic/monday", "/media/ann/stick/backup"):
+            with pytest.raises(BackupFailed, match="does not exist"):
+                await node.back_up(path=path)
+            assert (await node.back_up(path=path, force=True)).generation.is_complete
 
 
 @simulated

@@ -43,7 +43,11 @@ def check_restore_for_service_user(folder, state, storage):
     assert {path.stat().st_uid for path in paths} == {user.pw_uid}
     assert (storage / "meta/rpc_secret").exists() and (state / "console.json").exists()
     os.chown(folder / "garage-lite-backup", user.pw_uid, user.pw_gid)
+    (folder / "other").mkdir()
+    (folder / "other/letter").touch()
     command("-c", state / "garage.toml", "backup", "create", folder, check=True)
+    assert {path.stat().st_uid for path in (folder / "other", folder / "other/letter")} == {0}
+    shutil.rmtree(folder / "other")
     paths += folder.rglob("*")
     assert {path.stat().st_uid for path in paths} == {user.pw_uid}
 

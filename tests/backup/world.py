@@ -62,7 +62,7 @@ class SimHost(Host):
     def lock_node(self, directory):
         return contextlib.nullcontext()
 
-    def keeping_owner(self, directory, name):
+    def keeping_owner(self, directory, names):
         return contextlib.nullcontext()
 
     def resolve(self, path):

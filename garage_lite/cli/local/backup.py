@@ -56,16 +56,18 @@ def _progress_text(progress: Progress) -> str:
 
 @contextlib.contextmanager
 def _showing_progress(host: Host) -> Iterator[Report]:
-    """Update one line on a terminal. Elsewhere, print a line for each phase and every so often."""
+    """Update one line on a terminal. Elsewhere, print a line for each phase, for each tenth of it,
+    and every so often."""
     line, on_terminal = ProgressLine(), is_terminal(sys.stderr)
-    phase, due_us = "", 0
+    shown, due_us = ("", 0), 0
 
     def report(progress: Progress) -> None:
-        nonlocal phase, due_us
+        nonlocal shown, due_us
         now_us = host.clock.monotonic_us()
-        if progress.phase == phase and now_us < due_us:
+        step = progress.phase, 10 * progress.done // max(1, progress.total)
+        if step == shown and now_us < due_us:
             return
-        phase, due_us = progress.phase, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
+        shown, due_us = step, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
         if on_terminal:
             line.show(_progress_text(progress))
         else:
