@@ -61,7 +61,8 @@ class BackupService:
         self.verification: Verification | None = None
         """The last verification of the scheduled folder since the node started."""
         self.directories = [node.config.metadata_dir, *(d.path for d in node.config.data_dir)]
-        self._is_verifying = self._was_missing = False
+        self._is_verifying = False
+        self._was_missing = True  # the disk may have returned while the node was off
         self._exclusive = asyncio.Lock()
         self._recording = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -221,6 +222,7 @@ class BackupService:
             if schedule and (is_due or self._is_requested) and not is_busy:
                 self._is_requested, self.progress = False, Progress("snapshot")
                 await self._supervise(self._run(schedule.folder))
+                await self._notice_returned_disk()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):
                     await self._wake.wait()

@@ -516,6 +516,30 @@ async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_ne
             assert describe(other.files, FOLDER).summary.objects == 1
 
 
+@simulated
+async def test_a_disk_is_noticed_that_returns_at_once_or_while_the_node_is_off():
+    host = SimHost()
+
+    async def fail_without_disk(service):
+        host.unplug()
+        service.run_now()
+        await asyncio.sleep(1)
+        assert service.record.failure is not None
+
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, HOUR, False)
+        await asyncio.sleep(60)
+        await fail_without_disk(node.service)
+        host.plug_in()
+        await asyncio.sleep(15)
+        assert node.service.record.failure is None
+        await fail_without_disk(node.service)
+    host.plug_in()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await asyncio.sleep(15)
+        assert node.service.record.failure is None
+
+
 # --- a snapshot and a copy of the data directory
 
 
