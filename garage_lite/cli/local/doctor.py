@@ -70,6 +70,8 @@ class DoctorResult:
     findings: Findings = field(default_factory=Findings)
     repairs: list[str] = field(default_factory=list)
     """A description of each repair that was made."""
+    warnings: list[str] = field(default_factory=list)
+    """Descriptions of what may be harmless, but may also mean that the last writes are lost."""
     facts: dict[str, Any] = field(default_factory=dict)
     has_other_copies: bool = False
     """Whether the layout keeps copies of all data on other nodes."""
@@ -85,6 +87,7 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     refuse_unfinished_restore(offline_node.files, offline_node.metadata_dir)
     _check_modes(offline_node, result.findings)
     found = _examine_metadata(offline_node, result.findings)
+    result.warnings = found.warnings
     try:
         if with_repair:
             done = repair(found)
@@ -156,6 +159,8 @@ def _check_contents(
             offline_node.progress(f"Looking at block files: {count}")
 
     to_resync = blocks.walk(partial(_is_needed, found), offline_node.verify, report_progress)
+    if blocks.counted and not found.sequence and findings.sound:
+        findings.damage("log", found.directory, "there are block files, but all rows are missing")
     offline_node.progress("Checking the rows")
     owns = _ownership(found, findings)
     result.has_other_copies = _has_other_copies(found)
@@ -329,6 +334,8 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     ]
     for finding in shown[:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
+    for warning in result.warnings:
+        print(f"warning: {warning}. The last writes may be missing.")
     for (check, severity), count in sorted(findings.counts.items()):
         print(f"{severity}: {check}: {count}")
     for done in result.repairs:

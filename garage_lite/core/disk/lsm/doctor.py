@@ -8,6 +8,7 @@ are held in memory, and SSTables are streamed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -29,7 +30,7 @@ from garage_lite.core.disk.lsm.wal_writer import (
 )
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
-from garage_lite.core.limits import MIB
+from garage_lite.core.limits import LOG_FILE_BYTES, MIB
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, torn_at
@@ -41,7 +42,7 @@ from garage_lite.core.lsm.manifest import (
 )
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import live_rows, without_ranges
-from garage_lite.core.lsm.wal import DROP, WalReader
+from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.ports import Files
 
 _CACHE_BYTES: Final = 8 * MIB
@@ -68,6 +69,8 @@ class ExaminedStore:
     """Unreadable key ranges, by the number of each damaged SSTable."""
     possible_losses: list[str] = field(default_factory=list)
     """Descriptions of other possible losses."""
+    warnings: list[str] = field(default_factory=list)
+    """Descriptions of what may be harmless, but may also mean that the last writes are lost."""
     lost: dict[int, str] = field(default_factory=dict)
     """Descriptions of the lost rows, by the number of each SSTable that lost any."""
     next_number: int = 1
@@ -257,11 +260,13 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
 def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
     """Replay the readable part of the WAL, as the store does when it opens."""
     uses = [use for name in names if (use := parse_file_number(name, LOG_PREFIX)) is not None]
+    if names and not uses:
+        _warn(found, findings, found.directory, "it has no log file")
     before = ""
     for use in uses:
         path = numbered_path(found.directory, LOG_PREFIX, use)
         name = path.rpartition("/")[2]
-        damage = _replay_one(found, path, use, findings)
+        damage = _replay_one(found, path, use, names, findings)
         for line in damage:
             findings.damage("log", path, line)
             found.damage.append(f"{path}: {line}")
@@ -270,7 +275,9 @@ def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
     found.damaged_logs = list(dict.fromkeys(found.damaged_logs))
 
 
-def _replay_one(found: ExaminedStore, path: str, use: int, findings: Findings) -> list[str]:
+def _replay_one(
+    found: ExaminedStore, path: str, use: int, names: list[str], findings: Findings
+) -> list[str]:
     damage: list[str] = []
     try:
         content, holes = read_skipping_bad_pages(found.files, path)
@@ -289,11 +296,36 @@ def _replay_one(found: ExaminedStore, path: str, use: int, findings: Findings) -
         if not _apply(found, record.kind, record.rows):
             damage.append(f"record {record.sequence} holds what are no rows")
     if reader.damage:
-        damage.append(reader.damage)
-    elif torn_at(content, reader.end, use):
-        where = f"at byte {reader.end}"
-        findings.note("log", path, f"a record {where} was never finished (a power cut)")
+        return [*damage, reader.damage]
+    # A WAL file has its full size before its first record is written. A snapshot's copy and a file
+    # that a full disk has shortened end with a whole record and a whole page.
+    size, is_torn = len(content), torn_at(content, reader.end, use)
+    ends_in_page = size % PAGE_BYTES and (reader.end or is_torn)
+    is_short = size < _full_log_bytes(found, names)
+    has_spare = any(name.startswith(SPARE_PREFIX) for name in names)
+    if ends_in_page or (is_torn and is_short):
+        damage.append(f"it is truncated at byte {size}, so the last writes may be lost")
+    elif is_torn:
+        text = f"the record at byte {reader.end} is damaged or was never finished (a power cut)"
+        _warn(found, findings, path, text)
+    elif is_short or (not has_spare and size < LOG_FILE_BYTES):
+        _warn(found, findings, path, "it is truncated or comes from a snapshot")
     return damage
+
+
+def _full_log_bytes(found: ExaminedStore, names: list[str]) -> int:
+    """Return the size of the largest WAL file or spare."""
+    sizes = [0]
+    for name in names:
+        if name.startswith((LOG_PREFIX, SPARE_PREFIX)):
+            with suppress(OSError):  # `_replay_one` reports a WAL file that cannot be opened.
+                sizes.append(found.files.file_size(f"{found.directory}/{name}"))
+    return max(sizes)
+
+
+def _warn(found: ExaminedStore, findings: Findings, path: str, text: str) -> None:
+    findings.note("log", path, text)
+    found.warnings.append(f"{path}: {text}")
 
 
 def _apply(found: ExaminedStore, kind: int, rows: list[Any]) -> bool:
@@ -339,6 +371,11 @@ def _check_sstable(
         return
     if check.rows_found == entry.rows:
         check.gaps.clear()
+    elif check.last != entry.last and all(gap.before is not None for gap in check.gaps):
+        # The file ends between two blocks, so none of its bytes are invalid.
+        check.gaps.append(LostRange(check.last, None))
+    elif not check.gaps:
+        check.gaps.append(LostRange(None, None))
     lost = max(0, entry.rows - check.rows_found)
     summary = f"{lost} of its {entry.rows} rows are lost" if lost else "all its rows can be read"
     findings.damage("segment", path, f"{'; '.join(problems[:4])}: {summary}")

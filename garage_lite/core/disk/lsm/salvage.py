@@ -6,7 +6,6 @@ are collected once and kept in memory.
 
 from __future__ import annotations
 
-import contextlib
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
@@ -15,15 +14,12 @@ from typing import Final, NamedTuple
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.lsm.doctor import examine
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, parse_file_number
+from garage_lite.core.disk.lsm.wal_writer import numbered_path, parse_file_number
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.limits import LOG_FILE_BYTES
-from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, block_at
-from garage_lite.core.lsm.manifest import SSTableEntry
+from garage_lite.core.findings import Findings
+from garage_lite.core.lsm.doctor import SSTableCheck, block_at
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import live_rows, without_ranges
-from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import Files
 
 _UNKNOWN_STORE_ID: Final = bytes(16)
@@ -54,7 +50,6 @@ class _DamagedSSTable:
         for keys, _ in check.rows():
             self._last_keys.append(keys[-1])
             self._offsets.append(check.block_offset)
-        self.last_key = check.last
 
     def rows(self, start: bytes, end: bytes) -> Iterator[Batch]:
         for index in range(bisect_left(self._last_keys, start), len(self._offsets)):
@@ -78,19 +73,12 @@ class ReadableRows:
         """Check every file. Raises DataDirError and StorageFailed like `examine`."""
         if not files.exists(directory):
             raise DataDirError(f"there is no metadata in {directory}")
-        findings = Findings()
-        found = examine(files, directory, suffix_bytes, _UNKNOWN_STORE_ID, findings)
+        found = examine(files, directory, suffix_bytes, _UNKNOWN_STORE_ID, Findings())
         self._found = found
         self.losses = [*found.manifest.damage, *found.damage, *found.possible_losses]
         """Descriptions of the losses that may affect any row."""
-        self.notes = [
-            f"{each.where} ends with an unfinished or damaged record"
-            for each in findings.reported
-            if each.check == "log" and each.severity is Severity.NOTE
-        ]
-        """Descriptions of what may be harmless, but may also mean that the last writes are lost."""
+        self.notes = found.warnings
         names = files.names(directory)
-        self._check_log_sizes(names)
         # A rebuilt manifest lacks the SSTables whose footer is unreadable.
         numbers = {parse_file_number(name, SSTABLE_PREFIX) for name in names}
         listed = {entry.number for entry in found.manifest.sstables}
@@ -100,21 +88,6 @@ class ReadableRows:
             number: _DamagedSSTable(files, directory, number, suffix_bytes)
             for number in (*found.gaps, *unlisted)
         }
-
-    def _check_log_sizes(self, names: list[str]) -> None:
-        """A WAL file has its full size from the start. Only a snapshot's copy is shorter, and that
-        ends with a whole page."""
-        files, directory = self._found.files, self._found.directory
-        logs = [f"{directory}/{n}" for n in names if parse_file_number(n, LOG_PREFIX) is not None]
-        if not logs:
-            self.notes.append(f"{directory} has no log file")
-        for log in logs:
-            with contextlib.suppress(OSError):  # `examine` has reported a file that it cannot open.
-                size = files.file_size(log)
-                if size % PAGE_BYTES:
-                    self.losses.append(f"{log} is truncated")
-                elif size < LOG_FILE_BYTES:
-                    self.notes.append(f"{log} is truncated or comes from a snapshot")
 
     def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Iterate over the rows with start <= key < end, ascending, in batches."""
@@ -142,19 +115,9 @@ class ReadableRows:
                 lost.before or entry.last,
             )
             for entry in self._found.manifest.sstables
-            for lost in self._lost_ranges(entry)
+            for lost in self._found.gaps.get(entry.number, ())
         ]
         return [gap for gap in gaps if max(gap.first, start) <= gap.last and gap.first < end]
-
-    def _lost_ranges(self, entry: SSTableEntry) -> list[LostRange]:
-        if entry.number not in self._found.lost:
-            return self._found.gaps.get(entry.number, [])
-        ranges = self._found.gaps[entry.number]
-        last = self._damaged[entry.number].last_key
-        if last != entry.last and all(each.before is not None for each in ranges):
-            # The file ends between two blocks, so none of its bytes are invalid.
-            return [*ranges, LostRange(last, None)]
-        return ranges or [LostRange(None, None)]
 
     def close(self) -> None:
         self._found.close()

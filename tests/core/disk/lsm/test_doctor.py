@@ -20,6 +20,9 @@ from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.core.disk.lsm.repair import QUARANTINE_DIRECTORY, repair
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
+from garage_lite.core.lsm.doctor import LostRange, block_at
+from garage_lite.core.lsm.wal import PAGE_BYTES
+from garage_lite.core.ports import OpenMode
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
     SMALL,
@@ -299,4 +302,61 @@ def test_everything_is_read_as_the_store_reads_it() -> None:
 
     assert findings.sound and rows_of(found) == run(stored())
     assert all(found.get(key) == rows_of(found).get(key) for key in KEYS[:20])
+    found.close()
+
+
+def truncate(files: SimFiles, path: str, size: int) -> None:
+    file = files.open(path, OpenMode.UPDATE)
+    file.truncate(size)
+    file.sync()
+    file.close()
+
+
+@pytest.mark.parametrize("size", [100, PAGE_BYTES, 2 * PAGE_BYTES - 1])
+def test_a_truncated_newest_log_is_damage(size: int) -> None:
+    async def write() -> None:
+        store = await open_store(files)
+        await store.commit([(KEYS[0], random.Random(0).randbytes(PAGE_BYTES + 500))])
+        await store.close()
+
+    files = SimFiles()
+    run(write())
+    log = max(path for path in files.paths() if "/log-" in path)
+    spare = files.open(f"{DIRECTORY}/spare-{0xFFFF:016x}", OpenMode.CREATE)
+    spare.write_at(0, [bytes(files.file_size(log))])
+    spare.close()
+    truncate(files, log, size)
+    _, findings = check_repair(files)
+    assert any("truncated" in each.text for each in findings.reported) and not findings.sound
+
+
+def test_a_missing_log_gets_a_warning() -> None:
+    files = a_store()
+    for path in [path for path in files.paths() if "/log-" in path]:
+        files.remove(path)
+    found, _ = look(files)
+    assert found.warnings == [f"{DIRECTORY}: it has no log file"]
+    found.close()
+
+
+def test_the_rows_behind_the_last_block_of_a_truncated_sstable_are_unknown() -> None:
+    async def write() -> None:
+        store = await open_store(files)
+        for key in KEYS:
+            await store.room()
+            await store.commit([(key, key * 20)])
+        await store.compact()
+        await store.close()
+
+    files = SimFiles()
+    run(write())
+    found, _ = look(files)
+    found.close()
+    entry = max(found.manifest.sstables, key=lambda each: each.rows)
+    path = f"{DIRECTORY}/segment-{entry.number:016x}"
+    first = block_at(memoryview(bytes(files.disk.file(path).content)), 0)
+    assert first is not None and first.keys[-1] < entry.last
+    truncate(files, path, first.end)
+    found, _ = look(files)
+    assert found.gaps == {entry.number: [LostRange(first.keys[-1], None)]}
     found.close()
