@@ -444,6 +444,15 @@ class BlockIo:
             and self._files.exists(folder_path(directory.path, leaf_of(block)))
         ]
 
+    def remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
+        """Remove a leaf directory if it is empty. The removal need not be durable."""
+
+        def measure() -> int:
+            return PAGE_BYTES * self._files.exists(leaf_path(directory.path, leaf))
+
+        with self.usage.changing(leaf, measure):
+            directory.remove_leaf_if_empty(leaf)
+
     # --- walking
 
     def next_leaf(self, directory: BlockDirectory, leaf: int) -> tuple[int, list[BlockCopy]] | None:

@@ -433,6 +433,12 @@ class BlockFiles:
         """
         return await self._read(partial(self._io.next_leaf, directory, leaf))
 
+    async def remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
+        """Remove a leaf directory if it is empty and may be changed. Raises StorageFailed."""
+        if directory.writable:
+            job = partial(self._io.remove_empty_leaf, directory, leaf)
+            await self._write(job, "an empty directory was not removed")
+
     async def check(self, copy: BlockCopy) -> FileCheckResult:
         """Read and verify one file. Quarantine it if it is corrupt, or restore it if it is good
         again."""

@@ -28,7 +28,7 @@ from garage_lite.core.block.scrub import (
 )
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.block.directories import BlockDirectory, SmallState
 from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -175,8 +175,17 @@ class ScrubWorker:
                 reached = number if batch else number + 1
                 self.state = replace(state, directory=directory.id, leaf=reached)
                 self._batch = batch
+                if not batch:
+                    await self._remove_empty_leaf(directory, number)
                 return BUSY
         return await self._probe_next_blocks()
+
+    async def _remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
+        """Release 1225d80 kept the directory of a deleted block, which takes space and an inode."""
+        try:
+            await self._store.files.remove_empty_leaf(directory, leaf)
+        except NodeError as error:
+            log.warning("scrub: %s", error.message)
 
     async def _probe_next_blocks(self) -> StepResult:
         """Queue the missing blocks among the next referenced ones, or finish the run if none are

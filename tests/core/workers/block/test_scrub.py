@@ -372,3 +372,18 @@ def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.Mo
 
     monkeypatch.setattr("garage_lite.core.workers.block.scrub.SOUGHT_AT_ONCE", at_once)
     run(scenario())
+
+
+def test_empty_leaf_directories_are_removed() -> None:
+    async def scenario() -> None:
+        node = await Node.open()
+        await node.put(noise(0, 40), 0)
+        kept = named(noise(0, 40))
+        empty = f"/data/{kept[0]:02x}/{kept[1] ^ 1:02x}"
+        node.disk.make_directory(empty)
+        scrub = scrub_of(node)
+        await scrub.command("start")
+        assert await steps(scrub) == 1
+        assert not node.disk.exists(empty) and node.store.files.has(kept)
+
+    run(scenario())
