@@ -303,6 +303,22 @@ def test_no_space_is_promised_for_a_refused_block() -> None:
 
 
 @pytest.mark.parametrize("nodes", [1, 3])
+def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        first = cluster.nodes[0]
+        for sim in cluster.nodes:
+            await limit(sim)
+        with pytest.raises(DiskFull):
+            await put(first, 0, 2 * LIMIT)
+        assert first.running is not None and block_paths(first)
+        await cluster.until(lambda: not block_paths(first), MINUTE)
+        await asyncio.sleep(1)
+        assert not first.running.space.is_freeing
+
+    simulate(test, nodes)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
 def test_deleted_inline_objects_make_room(nodes: int) -> None:
     async def test(cluster: Cluster) -> None:
         first = cluster.nodes[0]

@@ -64,6 +64,7 @@ class StorageSpace:
         self._time = asyncio.get_running_loop().time
         self._reserved_bytes = 0
         self._measured_at = self._low_at = self._refused_at = self._freeing_at = -math.inf
+        self._reclaiming_at = -math.inf
 
     # --- the limit
 
@@ -151,8 +152,12 @@ class StorageSpace:
         return self._time() - max(self._low_at, self._refused_at) < SHORT_SECONDS
 
     def report_deleted_data(self) -> None:
-        """Record that deleted data is waiting to be removed."""
+        """Record that deleted versions in the cluster are waiting for their cascades."""
         self._freeing_at = self._time()
+
+    def report_deleted_blocks(self, *, any_left: bool) -> None:
+        """Record whether this node has files of unreferenced blocks that it is about to delete."""
+        self._reclaiming_at = self._time() if any_left else -math.inf
 
     @property
     def freeing_minutes(self) -> int:
@@ -162,7 +167,7 @@ class StorageSpace:
     @property
     def is_freeing(self) -> bool:
         """Whether deleted data was waiting to be removed a moment ago."""
-        return self._time() - self._freeing_at < _FREEING_SECONDS
+        return self._time() - max(self._freeing_at, self._reclaiming_at) < _FREEING_SECONDS
 
 
 def _size(size: int) -> str:

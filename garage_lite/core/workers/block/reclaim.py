@@ -54,6 +54,8 @@ class ReclaimWorker:
         self._wasted_us = 0
         """Time that this pass has spent on batches of which nothing could be deleted."""
         self._deleted_count = 0
+        self._is_any_left = False
+        """Whether this pass has left the file of an unreferenced block for a later one."""
 
     async def work(self) -> StepResult:
         store, space = self._store, self._store.files.space
@@ -63,6 +65,8 @@ class ReclaimWorker:
         batches = store.tables.latest().scan(start, end)
         keys = next((keys for keys, _ in batches if keys), [])[:BATCH_BLOCKS]
         if not keys or not await space.is_short():
+            space.report_deleted_blocks(any_left=self._is_any_left)
+            self._is_any_left = False
             return IDLE
         waiting = {
             block: (due_us, entry)
@@ -71,7 +75,6 @@ class ReclaimWorker:
             and is_index_row_valid(due_us, entry)
             and entry.unreferenced_since_us
         }
-        await self._report(waiting)
         ready = [
             block
             for block, (_, entry) in waiting.items()
@@ -81,22 +84,25 @@ class ReclaimWorker:
         before = self._deleted_count
         async for deleted in map_bounded(self._delete, [(one, *waiting[one]) for one in blocks]):
             self._deleted_count += deleted
+        self._is_any_left = self._is_any_left or await self._has_deleted_file(waiting)
+        if self._is_any_left or self._deleted_count > before:
+            space.report_deleted_blocks(any_left=True)
         if self._deleted_count == before:
             self._wasted_us += store.clock.monotonic_us() - begun_us
         self._scan_from = keys[-1] + b"\0"
         return BUSY
 
-    async def _report(self, blocks: Iterable[BlockHash]) -> None:
-        """Report that space will come back if one of the blocks has a file and no reference.
+    async def _has_deleted_file(self, blocks: Iterable[BlockHash]) -> bool:
+        """Return whether one of the blocks has a file and no reference.
 
         A refused upload queues blocks that were never stored.
         """
         for block in blocks:
             state = self._store.local_state(block)
             if state.present and not state.live:
-                self._store.files.space.report_deleted_data()
-                return
+                return True
             await asyncio.sleep(0)
+        return False
 
     async def _delete(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
         """Delete and dequeue a block unless it is needed again. Return whether it was deleted."""
