@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
+from tests.cli.export.folders import contents
 from tests.cluster.load import BUCKET, client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
 
@@ -69,6 +70,14 @@ def worker(node: ClusterNode, name: str) -> str:
     listed = node.cli("worker", "list").splitlines()
     (line,) = (line for line in listed if name in line)
     return node.cli("worker", "info", line.split()[0])
+
+
+def test_a_node_without_a_role_exports_while_a_replica_is_down(cluster, tmp_path):
+    cluster.nodes[1].kill()
+    gateway = cluster.nodes[3]
+    output = gateway.cli("export", BUCKET, str(tmp_path / "new" / "export"))
+    assert "through the running node" in output and blocks_on(gateway) == 0
+    assert contents(tmp_path / "new" / "export") == OBJECTS
 
 
 @pytest.mark.timeout(600)

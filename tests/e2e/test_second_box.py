@@ -145,6 +145,15 @@ def test_a_joining_box_reuses_the_spelling_of_a_place(boxes: list[Appliance]) ->
     assert roles(second) == ["home", "home"]
 
 
+def test_a_joining_box_gets_its_storage_limit(boxes: list[Appliance]) -> None:
+    first, second = boxes
+    second.set_up(zone="parents", cluster="join", join=first.cli("node", "invite", "-q").strip())
+    joined = second.cli("node", "id", "-q")[:64]
+    nodes = json.loads(second.cli("json-api", "GetClusterStatus"))["nodes"]
+    (own,) = (node for node in nodes if node["id"] == joined)
+    assert own["storageLimit"]["limit"] == own["role"]["capacity"] > 0
+
+
 def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:
     first, second = boxes
     made = json.loads(first.cli("json-api", "CreateRecoveryKit"))
