@@ -281,6 +281,15 @@ def decide_handoff(
     return decide(entry, LocalBlockState(0, True, leased), now_us)
 
 
+class BlockUse(IntEnum):
+    """What the live references to a block belong to. The highest value counts."""
+
+    NOTHING = 0
+    """They were left by an upload that was refused."""
+    UNFINISHED_WRITE = 1
+    STORED_DATA = 2
+
+
 def after_failure(entry: ResyncEntry, now_us: int) -> ResyncEntry:
     """Return the entry after an attempt that failed at `now_us`."""
     errors = entry.errors + 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
@@ -14,7 +15,7 @@ from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
-from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
+from garage_lite.core.workers.block.orphan_refs import RefCheckWorker, use_of
 from garage_lite.core.workers.block.presence import PresenceCheck
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
@@ -62,7 +63,11 @@ class Workers:
         self.runner = WorkerRunner(store.clock)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
-            store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
+            store,
+            blocks.fetcher.fetch,
+            blocks.handoff.offer,
+            blocks.costs.estimate,
+            partial(use_of, store, layout),
         )
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub)
         self._presence: PresenceCheck | None = None
@@ -122,6 +127,9 @@ class Workers:
 
     def check_presence(self) -> None:
         """Start looking for the file of every block that this node should store."""
+        if self._presence is not None and not self._presence.is_done:
+            self._presence.restart()
+            return
         self._presence = PresenceCheck(self.store, self.resync)
         self.runner.add(self._presence)
 

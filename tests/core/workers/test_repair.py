@@ -331,7 +331,7 @@ def test_the_resync_queue_is_cleared() -> None:
         for number in range(600):
             await node.store.queue_resync(named(noise(number, 8)))
         assert node.entries() == 1200
-        worker = ClearResyncQueue(node.store)
+        worker = ClearResyncQueue(node.store, lambda: None)
         while (await worker.work()).state is not WorkerState.DONE:
             pass
         assert node.entries() == 0 and worker.cleared == 1200

@@ -14,6 +14,7 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS, KIB
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.core.workers.block.resync import ResyncQueue
 from tests.core.store.world import pattern
+from tests.core.workers.block.block_node import always_used
 from tests.durability.small_disk import small_disk
 from tests.web.world import S3World
 
@@ -29,7 +30,7 @@ async def eat(w: S3World) -> None:
     w.clock.offset_s += BLOCK_DELETE_DELAY_MS // 1000 + 1
     blocks = w.blocks
     queue = ResyncQueue(
-        blocks.store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
+        blocks.store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate, always_used
     )
     while await queue.step():
         pass

@@ -33,6 +33,8 @@ import contextlib
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.refcount import references
+from garage_lite.core.block.resync import BlockUse
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.block.service import ReferenceRow
@@ -45,15 +47,18 @@ from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
     block_of,
+    block_refs_prefix,
     bucket_of,
     checked_ref,
     data_id_of,
     local_row,
+    pages_prefix,
     pending_row,
     ref_check_row,
 )
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded
+from garage_lite.core.workers.runtime.repair import quorums_intersect
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 
 POLL_SECONDS: Final = 60.0
@@ -66,6 +71,31 @@ _IN_FLIGHT_STATES: Final = (PendingState.WRITING, PendingState.FENCED)
 def has_unchecked_references(store: BlockStore) -> bool:
     """Return whether this node has a note of a reference. Raises StorageFailed."""
     return any(keys for keys, _ in store.tables.durable().scan(_START, after_prefix(_START)))
+
+
+async def use_of(store: BlockStore, layout: ClusterLayout, block: BlockHash) -> BlockUse:
+    """Return what a block's references belong to. Raises Unavailable or StorageFailed.
+
+    If the only node that noted an orphaned reference is lost, the reference stays, and its block
+    may have been lost with that node. Such a block must not be reported as missing. The reference
+    is not deleted, because after `skip-dead-nodes` its pages may only be on nodes that can return.
+    """
+    tables = store.tables
+    if tables.single_node or not quorums_intersect(layout.lookup):
+        return BlockUse.STORED_DATA
+    use = BlockUse.NOTHING
+    for reference in list(references(tables.latest().with_prefix(block_refs_prefix(block)))):
+        if reference.deleted:
+            continue
+        owner = await tables.get(pending_row(reference.bucket, reference.data))
+        if owner is not None and Pending.decode(owner).state in _IN_FLIGHT_STATES:
+            use = BlockUse.UNFINISHED_WRITE
+            continue
+        pages = pages_prefix(reference.bucket, reference.data)
+        async for _, values in tables.scan(pages, after_prefix(pages)):
+            if any(values):
+                return BlockUse.STORED_DATA
+    return use
 
 
 class RefCheckWorker:

@@ -32,8 +32,9 @@ from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import DONE, StepResult, WorkerProgress, WorkerState
 
-BATCH_BLOCKS: Final = 256
-TRANQUILITY: Final = 1
+BATCH_BLOCKS: Final = 64
+"""Each lookup may cause a disk seek, and a batch occupies one of the threads that read blocks."""
+TRANQUILITY: Final = 4
 SAMPLE_BLOCKS: Final = 64
 """Maximum number of failed entries, and of due entries, that one report examines."""
 _SCAN_BATCHES_MAX: Final = 64
@@ -54,9 +55,16 @@ class PresenceCheck:
         self.checked = 0
         self.missing = 0
         self.is_done = False
+        self._must_restart = False
+
+    def restart(self) -> None:
+        """Make a check that is not done yet start again from the first block."""
+        self._must_restart = True
 
     async def work(self) -> StepResult:
         store = self._store
+        if self._must_restart:
+            self._must_restart, self._last, self.checked, self.missing = False, None, 0, 0
         start_us = store.clock.monotonic_us()
         batch = await self._next_batch()
         if batch:
@@ -70,7 +78,7 @@ class PresenceCheck:
             self._last = batch[-1]
             self.checked += len(batch)
             self.missing += len(absent)
-        if len(batch) < BATCH_BLOCKS:
+        if len(batch) < BATCH_BLOCKS and not self._must_restart:
             self.is_done = True
             return DONE
         took_us = store.clock.monotonic_us() - start_us

@@ -9,7 +9,7 @@ is already queued.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from garage_lite.core.block.resync import Row, resync_rows
@@ -106,8 +106,10 @@ class ClearResyncQueue:
 
     name = "Resync queue clearing worker"
 
-    def __init__(self, store: BlockStore) -> None:
+    def __init__(self, store: BlockStore, on_cleared: Callable[[], None]) -> None:
+        """The queue is the only record of missing blocks, so `on_cleared` must look for them."""
         self._store = store
+        self._on_cleared = on_cleared
         self.cleared = 0
 
     async def work(self) -> StepResult:
@@ -118,6 +120,7 @@ class ClearResyncQueue:
                 break
         if not some:
             log.info("the resync queue was cleared: %d rows", self.cleared)
+            self._on_cleared()
             return DONE
         await self._store.write([(key, b"") for key in some[:BATCH_ROWS]])
         self.cleared += min(len(some), BATCH_ROWS)

@@ -18,6 +18,8 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import BatchSizer, Tranquilizer, TransferCost, busy_us
 from garage_lite.core.block.resync import (
+    RETRY_FIRST_US,
+    BlockUse,
     ResyncAction,
     ResyncDecision,
     ResyncEntry,
@@ -35,7 +37,7 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.block.resync_counts import SLICES, slice_range
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
+from garage_lite.core.errors import BlockMissing, NodeError, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_of, local_row
@@ -55,6 +57,8 @@ OfferBlock = Callable[[BlockHash], Awaitable[OwnerStatuses]]
 """Function that sends a block to the owners that need it, and returns what the owners then have."""
 Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[TransferCost]]]
 """Function that returns the expected cost of each of some blocks."""
+UseOf = Callable[[BlockHash], Awaitable[BlockUse]]
+"""Function that returns what the references to a block belong to."""
 
 AHEAD_BLOCKS: Final = 128
 """Number of blocks read from the queue and estimated at once."""
@@ -85,7 +89,7 @@ class ResyncQueue:
     """The resync queue, shared by several workers so that no two process the same block."""
 
     def __init__(
-        self, store: BlockStore, fetch: Fetch, offer: OfferBlock, estimate: Estimate
+        self, store: BlockStore, fetch: Fetch, offer: OfferBlock, estimate: Estimate, use_of: UseOf
     ) -> None:
         self.store = store
         self.counts = store.replica.resync_counts
@@ -100,6 +104,7 @@ class ResyncQueue:
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
+        self._use_of = use_of
         self._batch_sizer = BatchSizer()
         self._ahead: deque[_Due] = deque()
         self._reading = asyncio.Lock()
@@ -237,7 +242,12 @@ class ResyncQueue:
             if decision.action is ResyncAction.HANDOFF:
                 await self._hand_off(block, due_us, entry)
                 return
-            stored = await self._read_or_fetch(block)
+            try:
+                stored = await self._read_or_fetch(block)
+            except (BlockMissing, Unavailable):
+                if await self._skip_if_unused(block, due_us, entry):
+                    return
+                raise
             async with store.locks.hold(block):
                 await store.files.put_stored(block, stored, verify=False)
                 await self._replace(block, due_us, entry, None)
@@ -245,6 +255,25 @@ class ResyncQueue:
             log.warning("block %s: %s", block.hex(), error.message)
             self.failed += 1
             await self._record_failure(block, due_us)
+
+    async def _skip_if_unused(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
+        """Postpone or dequeue a block that could not be fetched, and return True, unless stored
+        data needs it. A reference that arrives in the meantime queues the block again."""
+
+        def guard() -> None:
+            if self.store.entry(block) != seen:
+                raise ResyncEntryChanged
+
+        use = await self._use_of(block)
+        if use is BlockUse.STORED_DATA:
+            return False
+        rows = dequeue_rows(block, due_us)
+        if use is BlockUse.UNFINISHED_WRITE:
+            later = ResyncEntry(self.store.clock.now_us() + RETRY_FIRST_US)
+            rows = requeued_rows(block, due_us, later)
+        async with self.store.locks.hold(block):
+            await self._write(rows, guard)
+        return True
 
     async def _read_or_fetch(self, block: BlockHash) -> StoredBlock:
         """Return the block from the local disk if it is readable again, or else from a peer."""

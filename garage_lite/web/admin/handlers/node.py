@@ -212,5 +212,7 @@ _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
         here, RebalanceWorker(here.blocks, here.background.variables)
     ),
     "aliases": _quorum_repair(AliasRepair),
-    "clearResyncQueue": lambda here: _launch(here, ClearResyncQueue(here.blocks)),
+    "clearResyncQueue": lambda here: _launch(
+        here, ClearResyncQueue(here.blocks, here.background.check_presence)
+    ),
 }

@@ -34,14 +34,15 @@ async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's health fields.
 
     The status is also "degraded" if all nodes are up but one has a fault in its storage, or if this
-    node lacks blocks or has not finished looking for them.
+    node lacks blocks. The search for missing blocks after a start does not count, because it can
+    take hours and scripts wait for "healthy".
     """
     fields.end()
     state = await cluster_state(context, ask_peers=False)
     found = health(context)
     own = state.reports.get(context.facts.node.hex(), {})
     has_fault = any(problem.kind in LOSES_COPIES | FAILS_WRITES for problem, _ in state.problems)
-    is_degraded = has_fault or own.get("checking") or own.get("fetching")
+    is_degraded = has_fault or own.get("fetching")
     return {
         "status": "degraded" if found.status == "healthy" and is_degraded else found.status,
         "knownNodes": found.known_nodes,

@@ -12,6 +12,7 @@ from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import Table, page_row, pending_row
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.workers.block import orphan_refs
+from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
 from tests.core.cluster.block.block_cluster import (
@@ -131,5 +132,36 @@ def test_a_note_counts_where_its_reference_has_gone_to_other_nodes(has_page: boo
                 await lose_page(w)
             await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
             assert w.holders(block) == (owners if has_page else [])
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("owner", ["nothing", "unfinished write", "stored data"])
+def test_a_lost_block_is_reported_only_if_stored_data_needs_it(owner: str) -> None:
+    """The only node that had the block and the note is gone, and its reference has spread."""
+
+    async def scenario() -> None:
+        async with block_cluster() as w:
+            rows = rows_of(named(A), len(A), 1)
+            if owner == "unfinished write":
+                rows.append(pending(w, 1, PendingState.WRITING))
+            block = await put(w, rows)
+            await w.quiet()
+            if owner != "stored data":
+                await lose_page(w)
+            table = bytes((Table.REF_CHECK,)), bytes((Table.REF_CHECK + 1,))
+            nodes = [w.node(number) for number in range(3)]
+            for node in nodes:
+                await node.metadata.commit([(key, None) for key in raw_rows(node, *table)])
+                await node.background.store.files.delete(block)
+            for sim in w.cluster.nodes:
+                await sim.run(lambda node: node.background.store.queue_resync(block))
+            await asyncio.sleep(90)
+            for node in nodes:
+                queue = node.background.resync
+                assert (await missing_blocks(queue)).failed == (owner == "stored data")
+                assert queue.persistent_errors == (owner == "stored data")
+                assert queue.length == (owner != "nothing")
+            assert w.facts(1, block).live
 
     run(scenario())

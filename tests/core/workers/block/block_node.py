@@ -12,7 +12,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.pacing import TransferCost
 from garage_lite.core.block.refcount import Reference, references
-from garage_lite.core.block.resync import deletion_rows
+from garage_lite.core.block.resync import BlockUse, deletion_rows
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -45,6 +45,10 @@ MINUTE_US = 60_000_000
 
 def data_id(number: int) -> DataId:
     return DataId(number.to_bytes(16, "big"))
+
+
+async def always_used(block: BlockHash) -> BlockUse:
+    return BlockUse.STORED_DATA
 
 
 class Node:
@@ -98,7 +102,7 @@ class Node:
             owns=lambda block: node.owned,
             complete=lambda block: node.complete,
         )
-        node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate)
+        node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate, always_used)
         blocks.on_corrupt = node.store.queue_resync
         return node
 

@@ -17,7 +17,7 @@ from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker, fai
 from garage_lite.core.workers.runtime.runner import IDLE, WorkerRunner, WorkerState
 from garage_lite.core.workers.runtime.variables import RESYNC_TRANQUILITY, RESYNC_WORKER_COUNT
 from tests.core.blocks_on_disk import named, noise
-from tests.core.workers.block.block_node import Node
+from tests.core.workers.block.block_node import Node, always_used
 from tests.sim.harness.loop import run
 
 A = noise(1)
@@ -444,7 +444,7 @@ def test_it_tells_how_long_what_is_due_will_take() -> None:
             await asyncio.sleep(1)
             return StoredBlock(False, [node.peer[block]])
 
-        queue = ResyncQueue(node.store, slow, node.offer, node.estimate)
+        queue = ResyncQueue(node.store, slow, node.offer, node.estimate, always_used)
         for number in range(50):
             await node.forget(await node.put(noise(number + 1000), number), number)
         for number in range(300):

@@ -18,6 +18,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.ports import VolumeState
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import unseal
+from garage_lite.core.workers.block import presence
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -113,10 +114,37 @@ async def test_missing_blocks_are_found_after_a_start(lone):
     await lone.context.blocks.files.delete(BLOCK)
     background = lone.context.background
     background.check_presence()
-    assert await verdicts(lone.context) == ({"checking"}, "degraded", "warn")
+    assert await verdicts(lone.context) == ({"checking"}, "healthy", "warn")
     background.start()
     await until(lambda: not background.is_checking())
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
+
+
+async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone):
+    await lay_out(lone, "z")
+    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.context.blocks.files.delete(BLOCK)
+    await lone.context.blocks.queue_resync(BLOCK)
+    background = lone.context.background
+    background.start()
+    await until(lambda: background.resync.persistent_errors)
+    await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
+    await until(lambda: background.resync.failed == 2)
+    assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
+
+
+async def test_a_check_that_is_under_way_starts_again(lone, monkeypatch):
+    await lay_out(lone, "z")
+    await put(lone, await lone.bucket(), b"a", CONTENT)
+    monkeypatch.setattr(presence, "BATCH_BLOCKS", 1)
+    background = lone.context.background
+    background.check_presence()
+    check = background._presence
+    await check.work()
+    await lone.context.blocks.files.delete(BLOCK)
+    background.check_presence()
+    await check.work()
+    assert (check.checked, check.missing, background.resync.length) == (1, 1, 1)
 
 
 async def test_an_interrupted_upload_is_no_missing_block(lone, monkeypatch):
