@@ -335,14 +335,16 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     for finding in shown[:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
     for warning in result.warnings:
-        print(f"warning: {warning}. The last writes may be missing.")
+        print(f"warning: {warning}")
     for (check, severity), count in sorted(findings.counts.items()):
         print(f"{severity}: {check}: {count}")
     for done in result.repairs:
         print(f"done: {done}")
     rows = sum(result.facts["rows"].values())
     looked = f"{rows} rows and {result.facts['blockFiles']} block files"
-    if findings.sound:
+    if findings.sound and result.warnings:
+        print(f"Sound: {looked}, but the last writes may be missing.")
+    elif findings.sound:
         print(f"Sound: {looked}.")
     else:
         print(f"Looked at {looked}. {_advice(result, repaired)}")

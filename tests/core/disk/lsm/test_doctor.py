@@ -21,6 +21,7 @@ from garage_lite.core.disk.lsm.repair import QUARANTINE_DIRECTORY, repair
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.lsm.doctor import LostRange, block_at
+from garage_lite.core.lsm.sstable import BLOCK_BYTES
 from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import OpenMode
 from tests.core.disk.lsm.metadata_world import (
@@ -342,9 +343,9 @@ def test_a_missing_log_gets_a_warning() -> None:
 def test_the_rows_behind_the_last_block_of_a_truncated_sstable_are_unknown() -> None:
     async def write() -> None:
         store = await open_store(files)
-        for key in KEYS:
+        for key in KEYS[:30]:
             await store.room()
-            await store.commit([(key, key * 20)])
+            await store.commit([(key, random.Random(key).randbytes(BLOCK_BYTES // 8))])
         await store.compact()
         await store.close()
 
