@@ -50,6 +50,8 @@ async def fill(w: S3World, seed: int) -> int:
     assert b"disk full" in answer.body
     begun = await w.call("POST", "/bucket/mp", "uploads=")
     upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+    # Compaction may free some megabytes at any time, so the part is too large for that.
+    content = pattern(DISK_MIB // 2 * 1024 * KIB, seed + OBJECTS_MAX)
     part = await w.call("PUT", "/bucket/mp", f"partNumber=1&uploadId={upload}", body=content)
     assert (part.status, part.code) == (503, "ServiceUnavailable")
     assert (await w.call("DELETE", "/bucket/mp", f"uploadId={upload}")).status == 204
