@@ -61,6 +61,20 @@ def test_a_killed_node_is_sound(node: NodeProcess) -> None:
     assert acknowledged > KILLS
 
 
+def test_a_node_without_its_log_is_not_called_sound(node: NodeProcess) -> None:
+    client = connect(node, begun(node))
+    assert client.call("PUT", BUCKET, "a", body=bytes(range(256)) * 100).status == 200
+    client.close()
+    node.stop()
+    (log,) = node.directory.rglob("log-*")
+    log.write_bytes(log.read_bytes()[:-4096])
+    code, said = doctor(node)
+    assert code == 0 and "truncated" in said and "the last writes may be missing" in said, said
+    log.unlink()
+    code, said = doctor(node)
+    assert code == 1 and "no log file" in said and "Not sound" in said, said
+
+
 def flipped(path: Path, place: int) -> None:
     content = bytearray(path.read_bytes())
     content[place] ^= 1
