@@ -209,7 +209,7 @@ class QuorumRows:
                 keys = flat[::2]
                 rows = dict(zip(keys, flat[1::2], strict=True))
                 companions = tuple((key, value) for key, value in inline)
-                segments = read_segments(more[0]) if more else None
+                segments = read_segments(more[0]) if more and more[0] is not None else None
                 return ReadResponse(
                     rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys), segments
                 )

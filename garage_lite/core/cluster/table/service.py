@@ -8,7 +8,7 @@ because its sender may not know all replicas. All input from peers is validated 
                 -> [[row key, newest row key], ...]       the late object rows; see `LateRow`
     rows/read:  [layout version, op, argument, ...]
                 -> [[key, value, ...], covered to | nil, [undecided row key, ...],
-                    [[inline row key, bytes], ...], [[row index, prefix length], ...]]
+                    [[inline row key, bytes], ...], [[row index, prefix length], ...], segments | nil]
       GET       [key, ...]
       RANGE     start, end, max rows               rows with start <= key < end
       FOLD      start, end, delimiter, max rows    a range with gaps; see core/table/prefix_skip.py
@@ -17,7 +17,7 @@ because its sender may not know all replicas. All input from peers is validated 
       NAMED     start, [prefix, ...], [key, ...]   in one bucket; see core/table/version_history.py
       NAMED     start, [prefix, ...], [], true     only the key of each object's newest row
       RANGE or FOLD of objects may end with [versions, required, wanted]. The response may then be a
-      summary, which ends with its segments; see core/table/listing/summary.py and `pack_segments`.
+      summary, which has segments; see core/table/listing/summary.py and `pack_segments`.
     rows/first: [layout version, [row key, ...], microseconds] -> bool       see `was_first`
 
 Only coordinators of release 1225d80 use the late rows and `rows/first`. They write small objects
@@ -437,7 +437,7 @@ class RowService:
         self.readable(start)
         if fold is not None and table_of(start) not in LISTABLE_TABLES:
             raise InvalidArgument("a peer asked to fold what has no names")
-        if not more:
+        if not more or not isinstance(more[0], list | tuple):
             return await self._replica.ranges.read(start, end, fold, most)
         request = read_summary_request(more[0], start, end)
         fold = fold or Delimiter(0, b"", request.versions)
@@ -471,9 +471,9 @@ class RowService:
                     self._refuse_moved(key)
                 flat = list(chain.from_iterable(response.rows.items()))
                 gaps = pack_gaps(response)
-                reply = [flat, response.covered_to, response.undecided, response.inline, gaps]
-                segments = response.segments
-                return reply if segments is None else [*reply, pack_segments(segments)]
+                summary = None if response.segments is None else pack_segments(response.segments)
+                covered_to = response.covered_to
+                return [flat, covered_to, response.undecided, response.inline, gaps, summary]
         raise InvalidArgument("a peer asked what is no question")
 
 
