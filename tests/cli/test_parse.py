@@ -24,7 +24,7 @@ key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-e
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge
-meta snapshot
+meta snapshot/compact
 backup create/verify/restore/schedule/run/status
 """
 

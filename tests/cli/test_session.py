@@ -30,6 +30,8 @@ ELSEWHERE = {
         (f"backup {verb}" for verb in ("create", "verify", "restore", "schedule", "run", "status")),
         "tests/backup, with two machines",
     ),
+    "export": "tests/cli/export",
+    "meta compact": "test_cluster_output.py",
     "appliance": "tests/e2e, in a browser",
     "caretaker": "tests/privileged/test_command.py, started as systemd does",
     **dict.fromkeys(("setup-code", "reset-admin"), "test_appliance.py, without a node"),

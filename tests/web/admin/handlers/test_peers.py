@@ -30,10 +30,12 @@ def beside(lone: Lone, node: MeshNode) -> AdminContext:
     return replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
 
 
-async def test_connect_and_status(lone: Lone) -> None:
+async def test_connect_and_status(lone: Lone, monkeypatch: pytest.MonkeyPatch) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
-        context.background.resync._due, context.background.resync._per_second = 600, 5.0
+        resync = context.background.resync
+        resync._due, resync._per_second = 600, 5.0
+        monkeypatch.setattr(type(resync), "length", 600)
         told = await status_for_peers(context)
         b.running.publish_fact(STATUS_FACT, lambda: told)
         results = await call(
@@ -48,7 +50,7 @@ async def test_connect_and_status(lone: Lone) -> None:
         assert shown["addr"] == str(b.peer.address)
         assert shown["hostname"] == "attic"
         assert shown["garageVersion"] == "v0.1.0"
-        assert shown["resyncQueueLen"] == 0
+        assert shown["resyncQueueLen"] == 600
         assert "resyncSecsLeft" not in shown
         detailed = await call(context, "GetClusterStatus", {"details": True})
         assert [node["resyncSecsLeft"] for node in detailed["nodes"]] == [120, 120]
