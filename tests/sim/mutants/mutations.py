@@ -493,7 +493,7 @@ BLOCKS: Final = (
     ),
     Mutant(
         "references that come by sync bring no block",
-        ("deduplicated", "uploads"),
+        ("a replica misses an upload",),
         setting(RowService, "_resync_entries", _looks_for_none),
     ),
     Mutant(

@@ -279,6 +279,16 @@ async def a_copy_needs_blocks(run: Run) -> None:
     await healed(run)
 
 
+async def a_replica_misses_an_upload(run: Run) -> None:
+    """Cut a replica off during an upload, so that only anti-entropy tells it of the blocks."""
+    away, writer, _ = run.random.sample(NODES, 3)
+    await asyncio.sleep(60)  # The check for missing blocks after the start has ended by then.
+    run.cluster.isolate([away])
+    await run.client("writer", writer).put("key", big(run))
+    await asyncio.sleep(600)
+    await healed(run)
+
+
 async def rest(run: Run) -> None:
     """Check that no garbage remains on the disks, and read the key again."""
     await at_rest(run)

@@ -144,6 +144,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a copy needs blocks": Workload(
         aborts.a_copy_needs_blocks, (regular,), (), nodes=(3,), seeds=3
     ),
+    "a replica misses an upload": Workload(
+        aborts.a_replica_misses_an_upload, (regular,), (), nodes=(3,), seeds=2
+    ),
     "two completions": Workload(
         completions.two_completions, (), (), nodes=(3,), seeds=12, modes=("degraded", "dangerous")
     ),
