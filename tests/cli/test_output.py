@@ -459,12 +459,22 @@ def test_inspect_object(node: FakeNode, cli: Cli) -> None:
 
 
 def test_an_error_of_the_node(node: FakeNode, cli: Cli) -> None:
+    def refuse(_: object) -> None:
+        raise PeerFailed("NoSuchBucket", "there is no such bucket", 404)
+
+    node.answers["GetBucketInfo"] = refuse
     assert cli("bucket", "info", "nope") == (
         1,
         "",
-        "Error: GetBucketInfo returned NoSuchEndpoint (404):"
-        " there is no operation 'GetBucketInfo'\n",
+        "Error: GetBucketInfo returned NoSuchBucket (404): there is no such bucket\n",
     )
+
+
+def test_an_operation_that_the_node_lacks(node: FakeNode, cli: Cli) -> None:
+    code, out, error = cli("meta", "compact")
+    assert (code, out) == (1, "")
+    assert "The node's version has no operation 'CompactMetadata'." in error
+    assert "update the node" in error
 
 
 def test_json_api(node: FakeNode, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

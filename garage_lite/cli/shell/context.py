@@ -41,14 +41,16 @@ class Api:
         Raises CommandFailed with the error's code and message, preceded by the operation's name if
         `named`.
         """
-        from garage_lite.core.wire.mux import PeerFailed
+        from garage_lite.core.wire.mux import PeerFailed, missing_operation
 
         try:
             return await self._call(operation, {} if parameters is None else parameters, seconds)
         except PeerFailed as error:
+            is_missing = error.code == "NoSuchEndpoint"
+            message = missing_operation(operation) if is_missing else error.message
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""
-            raise CommandFailed(f"{prefix}{shown}: {error.message}") from error
+            raise CommandFailed(f"{prefix}{shown}: {message}") from error
 
     async def list_all(self, operation: str) -> list[Any]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous

@@ -132,6 +132,14 @@ class PeerFailed(NodeError):
         self.status = status
 
 
+def missing_operation(name: str) -> str:
+    """Return the message for users when a node answers an operation with NoSuchEndpoint."""
+    return (
+        f"The node's version has no operation {name[:80]!r}. If the name is right and the node has"
+        " finished starting, update the node and restart it."
+    )
+
+
 class ReceiveBudget:
     """The bytes available for buffered messages and for stream windows, shared by a node's
     connections.

@@ -16,7 +16,7 @@ from typing import Any, Final
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
-from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.core.wire.mux import PeerFailed, missing_operation
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
@@ -87,7 +87,7 @@ async def _call_remote(
         if failure.code != "NoSuchEndpoint":
             raise
         # The node runs an older release, which callers must be able to tell from a failure.
-        return False, AdminError(failure.code, failure.message[:MESSAGE_CHARS_MAX]).line
+        return False, AdminError(failure.code, missing_operation(name)).line
     match reply.payload:
         case {"success": {**success}} if target.hex() in success:
             return True, success[target.hex()]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 from garage_lite.cli.remote import maintenance
@@ -10,6 +11,7 @@ from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.operations import bound_operations, call
 from tests.core.cluster.direct_peers import Neighbourhood
@@ -76,6 +78,19 @@ async def test_what_another_says_is_wrong_is_told_once(lone: Lone) -> None:
     street.answer = {"success": {}, "error": {PEER.hex(): said}}
     found = await street.do("GetWorkerVariable", PEER.hex(), {"variable": "x"})
     assert found == {"success": {}, "error": {PEER.hex(): said}}
+
+
+async def test_an_operation_that_another_node_lacks(lone: Lone) -> None:
+    street = await street_of(lone)
+
+    async def refuse(*_: Any, **__: Any) -> None:
+        raise PeerFailed("NoSuchEndpoint", "there is no operation", 404)
+
+    cluster = SimpleNamespace(peers=street.context.cluster.peers, call=refuse)
+    street.context = replace(street.context, cluster=cluster)
+    found = await street.do("CompactMetadata", PEER.hex(), {})
+    expected = "NoSuchEndpoint (404): The node's version has no operation 'CompactMetadata'."
+    assert found["error"][PEER.hex()].startswith(expected)
 
 
 async def test_answers_that_make_no_sense(lone: Lone) -> None:
