@@ -34,7 +34,7 @@ from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import BACKUP_BLOCK_BYTES, KIB, MIB
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
@@ -282,7 +282,7 @@ class LocalSource:
                 check_single_node(await self._run(stored_layout, metadata.rows), parts.key)
             self._files = await self._run(metadata.files)
             summary = await self._run(metadata.summary, made_ms, parts.hostname)
-        parallel = min(PARALLEL_BLOCKS_MAX, PARALLEL_BLOCKS_MAX * MIB // parts.config.block_size)
+        parallel = min(PARALLEL_BLOCKS_MAX, BACKUP_BLOCK_BYTES // parts.config.block_size)
         return Contents(summary, settings, self._files, metadata.damage, max(1, parallel))
 
     async def read(self, name: str, offset: int) -> bytes:

@@ -160,6 +160,20 @@ MEMORY_BLOCKS_OUT: Final = 2 * MIB
 MEMORY_STRAGGLERS: Final = 3 * MIB
 """Acknowledged blocks that are still in flight to a slow node. See core/cluster/block/sender.py."""
 
+BACKUP_BLOCK_BYTES: Final = 4 * MIB
+"""Blocks that a backup reads at once."""
+MEMORY_BACKUP: Final = 2 * MEMORY_MEMTABLE + 2 * MIB + 2 * BACKUP_BLOCK_BYTES
+"""A backup: the unflushed rows of its snapshot, that snapshot's two caches, and its blocks with one
+copy each. Only a node that stores all data alone is backed up, so it shares its memory with the
+transfers between nodes."""
+_MEMORY_PEER_TRANSFERS: Final = (
+    MEMORY_WINDOWS_IN
+    + MEMORY_RELAYS // 2
+    + MEMORY_BLOCKS_IN
+    + MEMORY_BLOCKS_OUT
+    + MEMORY_STRAGGLERS
+)
+
 if SLOW_HASH_BYTES > MEMORY_BODY_BUFFERS:
     raise AssertionError("a slow hash does not fit what it is borrowed from")
 if (
@@ -176,11 +190,7 @@ if (
     + MEMORY_BACKGROUND
     + MEMORY_SLACK
     + MEMORY_MESSAGES_IN
-    + MEMORY_WINDOWS_IN
-    + MEMORY_RELAYS // 2
-    + MEMORY_BLOCKS_IN
-    + MEMORY_BLOCKS_OUT
-    + MEMORY_STRAGGLERS
+    + max(_MEMORY_PEER_TRANSFERS, MEMORY_BACKUP)
     > MEMORY_BYTES
 ):
     raise AssertionError("the memory shares exceed the budget")
