@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from garage_lite.core.codec import decode, encode, row_decoder
-from garage_lite.core.errors import OperationAborted, Unavailable
+from garage_lite.core.errors import OperationAborted, Unavailable, VersioningChanged
 
 T = TypeVar("T")
 Rows = tuple[tuple[bytes, bytes], ...]
@@ -379,6 +379,8 @@ class Nack:
     """Highest ballot that a replica has promised to another proposer."""
     void: bool = False
     """Whether a quorum has given up the proposal, so that it never was and never will be chosen."""
+    outdated: bool = False
+    """Whether the bucket's versioning has changed, so that the change may propose no more rows."""
 
 
 PaxosRequest = Prepare | Accept | Learn | Pause
@@ -413,11 +415,13 @@ def decide_steps(
 
     Raises Unavailable if it can no longer be determined whether an earlier proposal was chosen.
     Raises OperationAborted if so many replicas reject the proposal itself that it cannot be chosen.
+    Raises VersioningChanged if the change is outdated and certainly did not take effect.
     """
     learnt: Chosen | None = None
     proposed: Ballot | None = None
     above, attempt = NEVER, 0
     cancelled: set[bytes] = set()
+    is_outdated = False
     while True:
         ballot = next_ballot(above)
         response = yield Prepare(ballot, learnt)
@@ -438,8 +442,12 @@ def decide_steps(
                 if verdict.chosen or (verdict.proposal == NOTHING and proposed is None):
                     return verdict.result
                 proposed = proposed or ballot
+                if is_withdrawn := is_outdated and bool(verdict.proposal.rows):
+                    verdict = PaxosResult(verdict.result)  # void the earlier proposal
                 response = yield proposal_accept(known, verdict, ballot, rules)
                 if isinstance(response, Accepted):
+                    if is_withdrawn:
+                        raise VersioningChanged
                     if verdict.proposal != NOTHING:
                         yield Learn(chosen(verdict, ballot))
                     return verdict.result
@@ -447,6 +455,7 @@ def decide_steps(
                     raise OperationAborted
         if isinstance(response, Nack):
             above = max(above, response.above)
+            is_outdated |= response.outdated
         attempt += 1
         yield Pause(attempt)
 

@@ -10,7 +10,10 @@ from typing import TypeVar
 
 import pytest
 
-from garage_lite.core.cluster.sync.flush import FLUSH
+from garage_lite.core.cluster.sync.digests import RowDigests
+from garage_lite.core.cluster.sync.flush import FLUSH, READY_SECONDS
+from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT
+from garage_lite.core.cluster.table.paxos_proposer import Proposer
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId
@@ -18,6 +21,7 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
+from garage_lite.core.store.catalog import versioning
 from garage_lite.core.store.catalog.versioning import set_versioning
 from garage_lite.core.store.objects.delete import DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest
@@ -29,7 +33,17 @@ from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, run
 from tests.sim.harness.network import Weather
 from tests.sim.workloads.directed import met
-from tests.sim.workloads.versioning import KEY, VERBS, Verb, complete, delete, put_big, put_small
+from tests.sim.workloads.versioning import (
+    KEY,
+    VERBS,
+    Verb,
+    complete,
+    delete,
+    delete_if,
+    put_big,
+    put_if,
+    put_small,
+)
 
 T = TypeVar("T")
 
@@ -278,6 +292,75 @@ def test_enabling_that_lost_a_replica_half_way_is_not_acknowledged_when_repeated
         hold.let_go()
         await scene.cluster.mend()
         await scene.set(1, Versioning.ENABLED)
+
+    play(act)
+
+
+@pytest.mark.parametrize("verb", [put_if, delete_if, complete])
+@pytest.mark.parametrize("is_accepted", [False, True], ids=["rejected by all", "accepted by one"])
+def test_a_conditional_write_that_meets_the_change_takes_effect_once(
+    verb: Verb, is_accepted: bool, monkeypatch
+) -> None:
+    async def act(scene: Scene) -> None:
+        writer, resume = scene.cluster.nodes[0], asyncio.Event()
+        hold = scene.cluster.network.hold(lambda node, called, _: called == ACCEPT)
+        accept, waiting = Proposer.accept, asyncio.Event()
+
+        async def late_accept(proposer, request):
+            waiting.set()
+            await resume.wait()
+            return await accept(proposer, request)
+
+        monkeypatch.setattr(Proposer, "accept", late_accept)
+        writing = asyncio.create_task(writer.run(lambda node: verb(node, scene.before)))
+        await waiting.wait()
+        if is_accepted:
+            resume.set()
+            await met(hold)
+        await scene.enable_without_flush(2)
+        await asyncio.sleep(1)
+        resume.set()
+        hold.let_go()
+        await writing
+        await asyncio.sleep(AGES)
+        for number in range(3):
+            alive = [one for one in await scene.versions(number) if not one.is_tombstone]
+            if is_accepted:  # The write preceded the change.
+                assert [one.null for one in alive] == ([] if verb is delete_if else [True])
+            else:
+                assert [one.null for one in alive] == [False, True]
+            for one in filter(lambda one: one.has_data, alive):
+                assert len(await scene.read(number, one.version_id)) == one.size
+                assert (one.size == 50_001) == (one.null and not is_accepted)
+
+    play(act)
+
+
+def test_enabling_waits_for_a_replica_whose_digest_takes_long(monkeypatch) -> None:
+    async def act(scene: Scene) -> None:
+        read, now = RowDigests._read, asyncio.get_running_loop().time
+        ready_at = now() + 5 * READY_SECONDS
+
+        async def slow_read(digests, shard):
+            await asyncio.sleep(ready_at - now())
+            return await read(digests, shard)
+
+        await scene.cluster.nodes[0].stop()
+        monkeypatch.setattr(RowDigests, "_read", slow_read)
+        await scene.cluster.mend()
+        assert now() < ready_at - 3 * READY_SECONDS
+        await scene.set(2, Versioning.ENABLED)
+        assert now() >= ready_at
+        assert await state_of(scene) == Versioning.ENABLED
+
+    play(act)
+
+
+def test_enabling_with_all_replicas_does_not_scan_the_bucket(monkeypatch) -> None:
+    async def act(scene: Scene) -> None:
+        monkeypatch.delattr(versioning, "_has_null_version")
+        await scene.set(2, Versioning.ENABLED)
+        assert await state_of(scene) == Versioning.ENABLED
 
     play(act)
 

@@ -6,7 +6,8 @@ know why a flush is needed.
 
     sync/flush: [layout version, bucket id, [node, ...]] -> [[node, reason], ...]
         The receiver settles its undecided proposals in the bucket, and then syncs the bucket's
-        shard with each of the nodes. The response lists those with which that failed.
+        shard with each of the nodes. The response lists those with which that failed. Without
+        nodes, it responds once it has the shard's digest.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ PUSH_SECONDS: Final = 5.0
 FLUSH_SECONDS: Final = 600.0
 """Timeout for a replica's flush. It lasts longer the more rows the replicas lack."""
 READY_SECONDS: Final = 15.0
-"""How long to wait for a replica that has just started or is computing its digest."""
+"""How long to wait for a replica that has just started or is catching up."""
 _POLL_SECONDS: Final = 0.2
 
 Failures = dict[NodeId, str]
@@ -81,32 +82,45 @@ class BucketFlush:
         async def flush(node: NodeId) -> None:
             if node == self._here:
                 reported.update(await self._flush_here(bucket, nodes))
-            elif self._features.level_of(node) >= Feature.BUCKET_FLUSH.level:
-                payload = [self._sync.layout.lookup.versions[-1], bucket, nodes]
-                reply = await self._sync.cluster.call(node, FLUSH, payload, timeout=FLUSH_SECONDS)
-                reported.update(_read_failures(reply.payload))
+            else:
+                reported.update(await self._flush_there(node, bucket, nodes))
 
         failures = await _on_each(nodes, flush)
         return reported | failures
 
+    async def _flush_there(
+        self, node: NodeId, bucket: BucketId, nodes: Sequence[NodeId]
+    ) -> Failures:
+        if self._features.level_of(node) < Feature.BUCKET_FLUSH.level:
+            return {}
+        payload = [self._sync.layout.lookup.versions[-1], bucket, nodes]
+        reply = await self._sync.cluster.call(node, FLUSH, payload, timeout=FLUSH_SECONDS)
+        return _read_failures(reply.payload)
+
     async def _flush_here(self, bucket: BucketId, nodes: Sequence[NodeId]) -> Failures:
         shard, exchange = _shard(bucket), self._sync.exchange
-        until = asyncio.get_running_loop().time() + READY_SECONDS
+        now = asyncio.get_running_loop().time
 
-        async def pause() -> None:
-            if asyncio.get_running_loop().time() > until:
+        async def pause(since: float) -> None:
+            if now() > since + READY_SECONDS:
                 raise Recovering("it is still catching up")
             await asyncio.sleep(_POLL_SECONDS)
 
         async def sync_with(peer: NodeId) -> None:
-            while (found := await exchange.compare(peer, [shard])).unknown:
-                await pause()
+            if (found := await exchange.compare(peer, [shard])).unknown:
+                # After a start, a digest takes longer the more rows the peer has.
+                await self._flush_there(peer, bucket, [])
+                since = now()
+                while (found := await exchange.compare(peer, [shard])).unknown:
+                    await pause(since)
             for theirs in found.differing.values():
                 await exchange.sync_shard(peer, shard, theirs)
 
+        begun = now()
         while self._sync.recovering.hides(shard):
-            await pause()
+            await pause(begun)
         await self._sync.tables.registers.settle_bucket(bucket)
+        await self._sync.digests.of(shard)
         return await _on_each([node for node in nodes if node != self._here], sync_with)
 
     async def _on_flush(self, request: RpcRequest) -> list[Any]:

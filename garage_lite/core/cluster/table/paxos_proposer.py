@@ -53,7 +53,7 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.cas import ALIAS_RULES, VERSION_RULES, current_row
-from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import is_catalog
 
 _ROW_BYTES: Final = 64
@@ -221,7 +221,13 @@ class Proposer:
         if self._is_aborted(outcome):
             return Nack(self.highest_competing, void=True)
         if outcome.failed_with(VersioningChanged):
-            raise self._outcome_unknown() if self._proposed else VersioningChanged
+            if not self._proposed:
+                raise VersioningChanged
+            # A replica may have accepted. Later phases only finish or void that proposal, which
+            # any node may do without this precondition.
+            outdated = PreconditionKind.VERSIONING_KNOWN
+            self.checks = [check for check in self.checks if check.kind is not outdated]
+            return Nack(self.highest_competing, outdated=True)
         if isinstance(self.last_error, CallerError):
             raise self._outcome_unknown() if self._proposed else self.last_error
         full = set(outcome.failed_with(DiskFull))

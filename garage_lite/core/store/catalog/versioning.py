@@ -59,11 +59,10 @@ async def set_versioning(
 async def _enable(
     tables: TableCoordinator, replicas: BucketFlush, bucket: BucketId, versioning: Lww[int]
 ) -> None:
-    if await _has_null_version(tables, bucket):
-        # Find a missing replica before anything is changed.
-        unchanged = bucket_update(stored_bucket(tables.durable(), bucket))
-        if failures := await replicas.push(bucket, [unchanged]):
-            raise _refusal("Versioning cannot be enabled now", failures)
+    # Find a missing replica before anything is changed. Only then is the bucket scanned.
+    failures = await replicas.push(bucket, [bucket_update(stored_bucket(tables.durable(), bucket))])
+    if failures and await _has_null_version(tables, bucket):
+        raise _refusal("Versioning cannot be enabled now", failures)
     await _write(tables, bucket, versioning, [_state_update(enabling_row(bucket), versioning)])
     failures = await replicas.flush(bucket, [_state_update(bucket_state_row(bucket), versioning)])
     if failures and await _has_null_version(tables, bucket):
