@@ -319,6 +319,6 @@ async def json_api(context: Context, api: Api) -> None:
         parameters = {} if text is None else json.loads(text)
     except ValueError as error:
         raise CommandFailed(f"the parameters are no JSON: {error}") from error
-    response = await api.call(context.values["endpoint"], parameters, named=False)
+    response = await api.call(context.values["endpoint"], parameters, named=False, verbatim=True)
     text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

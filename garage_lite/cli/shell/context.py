@@ -35,18 +35,19 @@ class Api:
         seconds: float = CALL_SECONDS,
         *,
         named: bool = True,
+        verbatim: bool = False,
     ) -> Any:
         """Call an operation and return its JSON result.
 
         Raises CommandFailed with the error's code and message, preceded by the operation's name if
-        `named`.
+        `named`. Unless `verbatim`, an unknown operation is attributed to the node's version.
         """
         from garage_lite.core.wire.mux import PeerFailed, missing_operation
 
         try:
             return await self._call(operation, {} if parameters is None else parameters, seconds)
         except PeerFailed as error:
-            is_missing = error.code == "NoSuchEndpoint"
+            is_missing = error.code == "NoSuchEndpoint" and not verbatim
             message = missing_operation(operation) if is_missing else error.message
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""

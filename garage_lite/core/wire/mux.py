@@ -135,8 +135,8 @@ class PeerFailed(NodeError):
 def missing_operation(name: str) -> str:
     """Return the message for users when a node answers an operation with NoSuchEndpoint."""
     return (
-        f"The node's version has no operation {name[:80]!r}. If the name is right and the node has"
-        " finished starting, update the node and restart it."
+        f"The node's version has no operation {name[:80]!r}. Unless it is still starting,"
+        " update the node and restart it."
     )
 
 

@@ -8,7 +8,8 @@ because its sender may not know all replicas. All input from peers is validated 
                 -> [[row key, newest row key], ...]       the late object rows; see `LateRow`
     rows/read:  [layout version, op, argument, ...]
                 -> [[key, value, ...], covered to | nil, [undecided row key, ...],
-                    [[inline row key, bytes], ...], [[row index, prefix length], ...], segments | nil]
+                    [[inline row key, bytes], ...], [[row index, prefix length], ...],
+                    segments | nil]
       GET       [key, ...]
       RANGE     start, end, max rows               rows with start <= key < end
       FOLD      start, end, delimiter, max rows    a range with gaps; see core/table/prefix_skip.py
