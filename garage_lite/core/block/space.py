@@ -48,5 +48,5 @@ def advice(*, freeing: bool, old_nodes: bool) -> str:
     start = "Space is about to come back" if freeing else "Reads and deletes still work"
     return (
         f"{start}: the space of deleted objects is usable within {when},"
-        " unless a download or a backup still needs them."
+        " unless a copy, a download or a backup still needs them."
     )
