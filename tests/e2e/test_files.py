@@ -276,6 +276,8 @@ def test_an_upload_says_what_it_waits_for(
     full = {"code": "ServiceUnavailable", "message": "disk full: /data"}
     page.route("**/content?*", lambda route: route.fulfill(status=503, json=full))
     page.evaluate(_DROP, [["new.txt"]])
-    expect(page.get_by_role("region", name="Uploads")).to_contain_text("a disk is full")
+    expect(page.get_by_role("region", name="Uploads")).to_contain_text(
+        "disk full: /data. The upload goes on"
+    )
     page.unroute_all()
     expect(page.get_by_text("1 file uploaded")).to_be_visible()

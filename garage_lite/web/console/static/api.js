@@ -14,7 +14,7 @@ export class ApiError extends Error {
   }
 
   get text() {
-    if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message });
+    if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : this.message;
   }
