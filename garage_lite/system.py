@@ -9,6 +9,7 @@ import contextlib
 import ctypes
 import os
 import resource
+import select
 import time
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -83,7 +84,8 @@ def exit_now(status: int) -> NoReturn:
 
 def pause(seconds: float) -> None:
     """Put the calling thread to sleep. Never call this on the event loop."""
-    time.sleep(seconds)
+    # time.sleep fails with EINVAL under libfaketime 0.9.10, with which people test wrong clocks.
+    select.select([], [], [], seconds)
 
 
 def share_one_heap() -> None:
