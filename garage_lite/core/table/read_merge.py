@@ -188,7 +188,8 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
     """Remove the superseded versions from `rows`.
 
     If `start` lies among the versions of a key, that key's versions are kept, because a version
-    before `start` may replace the superseding one.
+    before `start` may replace the superseding one. A version that replaces another is kept too,
+    because the other one is not superseded if it has an id.
     """
     if len({key[OBJECT_PREFIX] for key in rows}) == len(rows):
         return rows  # In most listings every key has one row.
@@ -201,7 +202,8 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
             keys.sort()
             versions = [ObjectVersion.decode(timestamp_of(key), rows[key]) for key in keys]
             for gone in prunable_versions(versions):
-                del rows[object_row(prefix, gone.timestamp)]
+                if gone.replaces is None:
+                    del rows[object_row(prefix, gone.timestamp)]
     return rows
 
 

@@ -138,6 +138,16 @@ async def test_pages_of_objects_are_those_of_all_rows(
     assert met == expected
 
 
+async def test_a_replaced_version_stays_hidden_when_its_replacement_is_superseded() -> None:
+    replaced = version(0, null=False, supersedes=Supersedes.NONE)
+    replacement = version(1, null=True, supersedes=Supersedes.NULL, replaces=replaced.timestamp)
+    deletion = version(2, VersionKind.DELETE_MARKER, null=True, supersedes=Supersedes.ALL)
+    rows = dict(Model({b"a": [deletion, replacement, replaced]}).rows())
+    replicas = Replicated([dict(rows) for _ in range(3)], Random(0))
+    page = await Listing(replicas).objects(BUCKET, prefix=b"", delimiter=b"/", limit=10)
+    assert page.entries == []
+
+
 @pytest.mark.timeout(900)
 @settings(max_examples=200)
 @given(ASKED, st.integers(1, 16), st.integers(1, 6), st.randoms())
