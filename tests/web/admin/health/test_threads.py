@@ -57,7 +57,8 @@ async def test_only_the_disks_are_asked_in_a_thread(lone: Lone, asker: str) -> N
 
     def note(frame: FrameType, event: str, argument: object) -> None:
         module = frame.f_globals.get("__name__", "")
-        if module.startswith(CORE):
+        # The garbage collector may finalize an earlier test's thread pool on any thread.
+        if module.startswith(CORE) and frame.f_code.co_name != "_stop_threads":
             entered.add(module.removeprefix(CORE))
 
     async with nodes(1) as (node,):
