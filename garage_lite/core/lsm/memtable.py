@@ -1,9 +1,9 @@
 """The memtable, which holds the newest rows in a dict and sorts their keys on demand.
 
-Keys are only ever added (a deletion is a row whose value is None), so new keys are the last in the
-dict. New keys are kept in a separate sorted list, because every object write looks up its key. That
-list is merged into the main one when all keys are requested, or after SORT_EVERY keys so that no
-single sort takes long. Timsort is close to linear on a long sorted run with a short tail.
+A deletion is a row whose value is None. The keys that are not sorted yet are the last in the dict.
+New keys are kept in a separate sorted list, because every object write looks up its key. That list
+is merged into the main one when all keys are requested, or after SORT_EVERY keys so that no single
+sort takes long. Timsort is close to linear on a long sorted run with a short tail.
 """
 
 from __future__ import annotations
@@ -23,11 +23,13 @@ SCAN_ROWS: Final = 64
 
 
 class Memtable:
-    """Rows by key. `bytes` estimates their memory use."""
+    """Rows by key. `bytes` estimates their memory use, and does not shrink when rows go."""
 
     def __init__(self) -> None:
         self.rows: dict[bytes, bytes | None] = {}
         self.bytes = 0
+        self.removed = 0
+        """Number of rows that `remove` took out."""
         self._sorted: list[bytes] = []
         self._recent: list[bytes] = []
         """Keys that are not yet in `_sorted`, in ascending order."""
@@ -42,6 +44,16 @@ class Memtable:
         self.bytes += size
         if len(self.rows) - len(self._sorted) >= SORT_EVERY:
             self.keys()
+
+    def remove(self, key: bytes) -> None:
+        """Remove the row with this key, which must exist, without leaving a deletion."""
+        for keys in (self._recent_keys(), self._sorted):
+            place = bisect_left(keys, key)
+            if place < len(keys) and keys[place] == key:
+                del keys[place]
+                break
+        del self.rows[key]
+        self.removed += 1
 
     def drop(self, start: bytes, end: bytes) -> None:
         """Remove the rows with start <= key < end."""

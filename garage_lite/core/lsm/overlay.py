@@ -17,11 +17,13 @@ class Overlay:
     rows that are deleted.
     """
 
-    __slots__ = ("_by_prefix", "_suffix_bytes", "drops", "rows")
+    __slots__ = ("_by_prefix", "_suffix_bytes", "deleted", "drops", "rows")
 
     def __init__(self, suffix_bytes: Mapping[int, int]) -> None:
         self.rows: dict[bytes, bytes | None] = {}
         self.drops: list[tuple[bytes, bytes]] = []
+        self.deleted: list[bytes] = []
+        """The keys with a suffix that were deleted. They may have been written again since."""
         self._suffix_bytes = suffix_bytes
         self._by_prefix: dict[bytes, list[bytes]] = {}
         """Keys by prefix, for tables whose keys have a suffix. May include keys that a range drop
@@ -29,9 +31,11 @@ class Overlay:
 
     def add(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         suffixes, by_prefix = self._suffix_bytes, self._by_prefix
-        for key, _ in rows:
+        for key, value in rows:
             if suffix := suffixes.get(key[0]):
                 by_prefix.setdefault(key[:-suffix], []).append(key)
+                if value is None:
+                    self.deleted.append(key)
         self.rows.update(rows)
 
     def drop(self, start: bytes, end: bytes) -> None:

@@ -33,6 +33,9 @@ def test_it_is_a_sorted_dict(
         else:
             table.drop(step[0], step[1])
             model = {k: v for k, v in model.items() if not step[0] <= k < step[1]}
+        if len(model) % 3 == 1:
+            table.remove(min(model))
+            del model[min(model)]
         assert table.with_prefix(start) == [k for k in sorted(model) if k.startswith(start)]
         assert table.with_prefix(start, 2) == table.with_prefix(start)[:2]
         assert table.any_within(start, end) == any(start <= k < end for k in model)

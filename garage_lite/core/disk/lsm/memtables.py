@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from garage_lite.core.disk.lsm.sstable_files import ABSENT, min_bound
@@ -44,6 +44,25 @@ class Memtables:
         self.active.drop(*dropped)
         if self.frozen is not None:
             self.frozen.drops.append(dropped)
+
+    def remove_needless_deletions(
+        self, keys: Iterable[bytes], is_in_sstables: Callable[[bytes], bool]
+    ) -> None:
+        """Remove those of `keys` that are deletions in the active memtable and hide no older row.
+
+        Each overwrite of an object deletes the row of its previous version, and every read of the
+        object would have to skip all of these deletions. A flush cannot drop them either, because
+        bloom filters do not tell the versions of an object apart.
+
+        A crash cannot bring such a row back. It was written after the last freeze, so the WAL
+        replays it and its deletion together, or neither.
+        """
+        rows, frozen = self.active.rows, self.frozen
+        for key in keys:
+            if rows.get(key, b"") is not None or (frozen is not None and key in frozen.table.rows):
+                continue
+            if not is_in_sstables(key):
+                self.active.remove(key)
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value, None for a deletion, or ABSENT."""

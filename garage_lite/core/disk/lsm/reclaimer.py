@@ -193,8 +193,8 @@ class Reclaimer:
         """Flush a memtable with many deletions, since its dead rows count against the limit."""
         active = self._memtables.active
         if self.is_near_limit() and active.bytes >= self._options.dead_bytes_min:
-            deletions = list(active.rows.values()).count(None)
-            if deletions >= Urgency.LOW_SPACE.value * len(active):
+            deletions = list(active.rows.values()).count(None) + active.removed
+            if deletions >= Urgency.LOW_SPACE.value * (len(active) + active.removed):
                 await self._jobs.flush_now()
 
     async def _rewrite_all(self) -> NodeError | None:

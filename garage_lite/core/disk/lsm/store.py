@@ -32,7 +32,14 @@ from garage_lite.core.disk.lsm.snapshot import WalPart, prune_snapshots, take_sn
 from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, min_bound
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
 from garage_lite.core.disk.lsm.wal_writer import WalWriter
-from garage_lite.core.errors import DataDirError, DiskFull, NodeError, StorageFailed, Unavailable
+from garage_lite.core.errors import (
+    DamagedRow,
+    DataDirError,
+    DiskFull,
+    NodeError,
+    StorageFailed,
+    Unavailable,
+)
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.lsm.cache import ByteCache
@@ -175,6 +182,8 @@ class MetadataStore:
             self._on_compactor_progress,
             self._stop_writing,
         )
+        replayed = sorted(key for key in found.memtable.rows if options.suffix_bytes.get(key[0]))
+        self._memtables.remove_needless_deletions(replayed, self._is_in_sstables)
         self._freeze_if_due()
 
     @classmethod
@@ -231,7 +240,8 @@ class MetadataStore:
             bound += len(self._queued.lay_over(prefix, self._writing.lay_over(prefix, {})))
         rows: dict[bytes, bytes | None] = {}
         known = self._live_files.view.with_prefix(prefix, self._access, rows, bound)
-        known = min_bound(known, self._memtables.with_prefix(prefix, rows, bound))
+        # One more, because a memtable usually has the deletion of the last flushed version.
+        known = min_bound(known, self._memtables.with_prefix(prefix, rows, bound and bound + 1))
         if changing:
             rows = self._queued.lay_over(prefix, self._writing.lay_over(prefix, rows))
         if known is None and not rows:
@@ -399,6 +409,8 @@ class MetadataStore:
         self._compactor.reclaimer.record_writes(len(self._writing.rows))
         size = sum([len(w.payload) + ROW_OVERHEAD_BYTES * len(w.rows) for w in batch])
         self._memtables.active.update(self._writing.rows, size)
+        if self._writing.deleted:
+            self._memtables.remove_needless_deletions(self._writing.deleted, self._is_in_sstables)
         self._writing = Overlay(self._options.suffix_bytes)
         self._waiting_bytes -= sum([len(w.payload) + HEADER_BYTES for w in batch])
         self.busy = bool(self._waiting)
@@ -408,6 +420,13 @@ class MetadataStore:
             waiting.complete()
         self._freeze_if_due()
         self._wake()
+
+    def _is_in_sstables(self, key: bytes) -> bool:
+        """Return whether an SSTable has a row or a deletion with this key, or damage hides that."""
+        try:
+            return self._live_files.view.get(key, self._access) is not ABSENT
+        except DamagedRow:
+            return True
 
     def _fail_records(self, batch: list[PendingRecord], error: NodeError) -> None:
         """Fail `batch` and every record queued after it, since those may depend on its rows."""
