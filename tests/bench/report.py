@@ -17,9 +17,11 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+
+from tests.bench.syncs import SyncCounts, disk_counts
 
 GB = 1e9
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
@@ -175,6 +177,8 @@ class Result:
     """The calibration in effect during the phase."""
     rss_peak_mib: float = 0.0
     anonymous_peak_mib: float = 0.0
+    syncs: int | None = None
+    flushes: int = 0
 
     @property
     def cost(self) -> float:
@@ -200,7 +204,15 @@ def line(result: Result, machine: Calibration) -> str:
         p50, p99 = result.percentile_ms(0.5), result.percentile_ms(0.99)
         words.append(f"p50 {p50:7.2f} p99 {p99:7.2f} max {result.percentile_ms(1):7.2f} ms")
     words.append(f"peak {result.rss_peak_mib:4.0f} MiB, anon {result.anonymous_peak_mib:4.0f}")
-    return "  ".join([*words, _ratios(result, machine)])
+    return "  ".join([*words, _flushes(result), _ratios(result, machine)])
+
+
+def _flushes(result: Result) -> str:
+    """Format the syncs and flushes per MiB, or per request if the phase does not count bytes."""
+    units = result.payload_bytes / 2**20 or result.requests or 1
+    syncs = "" if result.syncs is None else f"{result.syncs / units:.2f} syncs, "
+    unit = "per MiB" if result.payload_bytes else "each" if result.requests else "in all"
+    return f"{syncs}{result.flushes / units:.2f} flushes {unit}"
 
 
 def _ratios(result: Result, machine: Calibration) -> str:
@@ -225,8 +237,11 @@ def _ratios(result: Result, machine: Calibration) -> str:
 class Report:
     """Runs phases, prints each result when its phase ends, and can save the results as JSON."""
 
-    def __init__(self, server: Processes) -> None:
+    def __init__(
+        self, server: Processes, sync_counts: Callable[[], SyncCounts] = disk_counts
+    ) -> None:
         self.server = server
+        self.sync_counts = sync_counts
         self.results: list[Result] = []
         self.calibrate()
 
@@ -246,10 +261,15 @@ class Report:
         self.server.forget_peak()
         peak = AnonymousPeak(self.server)
         peak.start()
+        before = self.sync_counts()
         cpu, began = self.server.cpu_seconds(), time.perf_counter()
         yield result
         result.wall_seconds = time.perf_counter() - began
         result.cpu_seconds = self.server.cpu_seconds() - cpu
+        after = self.sync_counts()
+        result.flushes = after.flushes - before.flushes
+        if after.syncs is not None and before.syncs is not None:
+            result.syncs = after.syncs - before.syncs
         peak.done.set()
         peak.join()
         result.rss_peak_mib = self.server.memory_mib("VmHWM")

@@ -4,6 +4,11 @@
     python -m tests.bench.s3 --endpoint http://127.0.0.1:3900 --pid PID [--bucket bench]
                                                             any server on this machine; its key is
                                                             read from AWS_ACCESS_KEY_ID and so on
+    python -m tests.bench.s3 --phases put200k --sync-delay-ms 15        as on an SD card
+    TESTED_PROGRAM=dist/garage-lite-0.1.0-amd64 python -m tests.bench.s3        the frozen program
+
+Syncs are counted for the temporary node if `cc` is installed. Flushes are those of all disks, so
+they need a quiet machine, or with a delay those of the simulated disk. See syncs.py.
 
 Phases run in the order given. On a shared machine, use the best of several runs (`--repeat 3`).
 Every loop has a bounded number of iterations, and only loopback endpoints are accepted.
@@ -18,17 +23,21 @@ import hashlib
 import os
 import random
 import re
+import shutil
 import tempfile
 import time
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from itertools import islice
 from pathlib import Path
+from unittest.mock import patch
 from urllib.parse import quote, urlsplit
 
 import anycrc
 
 from tests.bench.report import Processes, Report
+from tests.bench.syncs import SyncProbe, disk_counts
 from tests.bench.wire import Answer, Request, drive, request
 from tests.process import REGION, NodeProcess
 from tests.sigv4 import UNSIGNED, Client, Signer
@@ -36,6 +45,8 @@ from tests.sigv4 import UNSIGNED, Client, Signer
 MIB = 2**20
 SMALL_REQUESTS = {1: 2_000, 16: 8_000, 64: 16_000}
 """Number of requests to send for each number of connections."""
+OVERWRITTEN_KEYS = 400
+ONE_BLOCK_CONNECTIONS, ONE_BLOCK_REQUESTS = (1, 8), 500
 PART_BYTES = 8 * MIB
 UPLOADS, UPLOAD_BYTES = 100, 12 * MIB
 
@@ -58,7 +69,8 @@ class Bench:
         self.address = (parts.hostname, parts.port or 80)
         self.signer, self.bucket, self.report = signer, bucket, report
         self.client = Client(endpoint, signer)
-        self.random = random.Random(1)
+        self.random = random.Random()
+        """Unseeded, because a running server may still have the blocks of an earlier run."""
         self.round = 0
         """Number of earlier runs of the phase, so that each run can store new objects."""
 
@@ -82,6 +94,11 @@ class Bench:
         target = f"{path}?{query}" if query else path
         return Request(request(method, target, headers, body), body, key)
 
+    def make_put(self, key: str, size: int) -> Request:
+        """Return a signed upload of new content."""
+        body = self.content(size)
+        return self.make("PUT", key, body, payload=hashlib.sha256(body).hexdigest())
+
     def drive(self, name: str, connections: int, requests: list[Request]) -> list[Answer]:
         """Send the requests as one phase. Payload bytes are counted only for large bodies."""
         with self.report.phase(name) as result:
@@ -90,7 +107,7 @@ class Bench:
             result.latencies = [answer.seconds for answer in answers]
             moved = sum(answer.body_bytes for answer in answers)
             moved += sum(len(each.body) for each in requests)
-            result.payload_bytes = moved if moved > 100_000 * len(answers) else 0
+            result.payload_bytes = moved if moved > 500_000 * len(answers) else 0
         return answers
 
     def ensure_bucket(self) -> None:
@@ -99,22 +116,50 @@ class Bench:
             assert reply.status == 200, reply
 
 
+def small_requests(options: argparse.Namespace) -> dict[int, int]:
+    return {connections: options.requests or n for connections, n in SMALL_REQUESTS.items()}
+
+
 def put1k(bench: Bench, options: argparse.Namespace) -> None:
-    body = bench.content(1024)
-    payload = hashlib.sha256(body).hexdigest()
-    for connections, count in SMALL_REQUESTS.items():
+    for connections, count in small_requests(options).items():
         keys = (f"small/{bench.round}/{connections}/{n:06}" for n in range(count))
-        requests = [bench.make("PUT", key, body, payload=payload) for key in keys]
+        requests = [bench.make_put(key, 1024) for key in keys]
         bench.drive(f"put 1 KiB x{connections}", connections, requests)
+
+
+def overwrite1k(bench: Bench, options: argparse.Namespace) -> None:
+    """Overwrite a few hundred keys in turn, and then a single key."""
+    counts = small_requests(options)
+    for keys, connections in ((min(OVERWRITTEN_KEYS, counts[16]), 16), (1, 1)):
+        names = [f"overwritten/{keys}/{n:06}" for n in range(keys)]
+        drive(bench.address, connections, [bench.make_put(key, 1024) for key in names])
+        requests = [bench.make_put(names[n % keys], 1024) for n in range(counts[connections])]
+        bench.drive(f"overwrite {keys} x{connections}", connections, requests)
 
 
 def get1k(bench: Bench, options: argparse.Namespace) -> None:
     """Get the objects that `put1k` stored over one connection."""
-    stored = SMALL_REQUESTS[1]
-    for connections, count in SMALL_REQUESTS.items():
-        keys = (f"small/0/1/{number % stored:06}" for number in range(count))
+    counts = small_requests(options)
+    for connections, count in counts.items():
+        keys = (f"small/0/1/{number % counts[1]:06}" for number in range(count))
         requests = [bench.make("GET", key) for key in keys]
         bench.drive(f"get 1 KiB x{connections}", connections, requests)
+
+
+def put_one_block(kib: int, bench: Bench, options: argparse.Namespace) -> None:
+    for connections in ONE_BLOCK_CONNECTIONS:
+        numbers = range(options.requests or ONE_BLOCK_REQUESTS)
+        keys = (f"{kib}k/{bench.round}/{connections}/{n:06}" for n in numbers)
+        requests = [bench.make_put(key, kib * 1024) for key in keys]
+        bench.drive(f"put {kib} KiB x{connections}", connections, requests)
+
+
+def get_one_block(kib: int, bench: Bench, options: argparse.Namespace) -> None:
+    """Get the objects that `put_one_block` stored."""
+    for connections in ONE_BLOCK_CONNECTIONS:
+        numbers = range(options.requests or ONE_BLOCK_REQUESTS)
+        requests = [bench.make("GET", f"{kib}k/0/{connections}/{n:06}") for n in numbers]
+        bench.drive(f"get {kib} KiB x{connections}", connections, requests)
 
 
 def put_big(bench: Bench, options: argparse.Namespace) -> None:
@@ -211,7 +256,12 @@ def checksums(bench: Bench, options: argparse.Namespace) -> None:
 
 PHASES: dict[str, Callable[[Bench, argparse.Namespace], None]] = {
     "put1k": put1k,
+    "overwrite1k": overwrite1k,
     "get1k": get1k,
+    "put8k": partial(put_one_block, 8),
+    "get8k": partial(get_one_block, 8),
+    "put200k": partial(put_one_block, 200),
+    "get200k": partial(get_one_block, 200),
     "put_big": put_big,
     "get_big": get_big,
     "multipart": multipart,
@@ -222,10 +272,11 @@ PHASES: dict[str, Callable[[Bench, argparse.Namespace], None]] = {
 
 
 @contextlib.contextmanager
-def own_node(directory: Path) -> Iterator[tuple[str, int, Signer]]:
+def own_node(directory: Path, environment: Mapping[str, str]) -> Iterator[tuple[str, int, Signer]]:
     """Start a node; yield its endpoint, its pid, and a signer whose key may create buckets."""
     node = NodeProcess(directory)
-    node.start()
+    with patch.dict(os.environ, environment):
+        node.start()
     try:
         assert node.process is not None
         node.lay_out()
@@ -237,7 +288,7 @@ def own_node(directory: Path) -> Iterator[tuple[str, int, Signer]]:
         node.kill()
 
 
-def main() -> None:
+def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     parser.add_argument("--endpoint", help="of a running server; its own node without it")
     parser.add_argument("--pid", type=int, action="append", help="of that server; repeatable")
@@ -249,17 +300,37 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=3, help="of big objects and listings")
     parser.add_argument("--repeat", type=int, default=1, help="each phase, the least told at last")
     parser.add_argument("--json", type=Path)
+    parser.add_argument("--requests", type=int, help="of each load of up to 200 KiB")
+    parser.add_argument("--sync-delay-ms", type=float, default=0, help="simulate a slow disk")
     options = parser.parse_args()
+    if unknown := sorted(set(options.phases.split(",")) - set(PHASES)):
+        parser.error(f"unknown phases: {', '.join(unknown)}")
+    if options.requests is not None and options.requests < 1:
+        parser.error("--requests must be at least 1")
+    if not 0 <= options.sync_delay_ms < 1000:
+        parser.error("--sync-delay-ms must be at least 0 and below 1000")
+    if options.sync_delay_ms and (options.endpoint or not shutil.which("cc")):
+        parser.error("--sync-delay-ms needs the C compiler cc, and does not work with --endpoint")
+    return options
+
+
+def main() -> None:
+    options = parse_options()
+    sync_counts = disk_counts
     with contextlib.ExitStack() as stack:
         if options.endpoint is None:
-            directory = stack.enter_context(tempfile.TemporaryDirectory())
-            endpoint, pid, signer = stack.enter_context(own_node(Path(directory)))
+            directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            environment = {}
+            if shutil.which("cc"):
+                probe = SyncProbe(directory, options.sync_delay_ms)
+                environment, sync_counts = probe.environment, probe.counts
+            endpoint, pid, signer = stack.enter_context(own_node(directory, environment))
             pids = [pid]
         else:
             endpoint, pids = options.endpoint.rstrip("/"), options.pid or []
             access, secret = os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"]
             signer = Signer(urlsplit(endpoint).netloc, access, secret, options.region)
-        report = Report(Processes(pids))
+        report = Report(Processes(pids), sync_counts)
         bench = Bench(endpoint, signer, options.bucket, report)
         bench.ensure_bucket()
         for name in options.phases.split(","):
