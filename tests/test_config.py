@@ -53,6 +53,7 @@ lmdb_map_size = "1T"
 fjall_block_cache_size = 1000
 disable_scrub = true
 use_local_tz = true
+log_requests = false
 lifecycle_day_seconds = 10
 block_size = "10M"
 block_ram_buffer_max = "256 MiB"
@@ -161,6 +162,7 @@ def test_every_key_is_read(tmp_path: Path) -> None:
     assert (config.block_size, config.block_ram_buffer_max) == (10**7, 256 << 20)
     assert config.compression_level is None
     assert (config.metadata_fsync, config.data_fsync) == (False, False)
+    assert not config.log_requests
     assert (config.rpc_timeout_ms, config.rpc_ping_timeout_ms) == (10_000, 5000)
     assert str(config.bootstrap_peers[0]) == f"{NODE}@10.0.0.2:3901"
     assert config.s3_api.api_bind_addr == UnixAddress("/run/garage/s3.sock")

@@ -148,6 +148,7 @@ class Config:
     metadata_auto_snapshot_interval_ms: int | None = None
     disable_scrub: bool = False
     use_local_tz: bool = False
+    log_requests: bool = True
     lifecycle_day_seconds: int = 86_400
     """Only tests use a shorter day."""
     block_size: int = BLOCK_BYTES

@@ -259,6 +259,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "fjall_block_cache_size": Key(_anything),
     "disable_scrub": Key(_bool),
     "use_local_tz": Key(_bool),
+    "log_requests": Key(_bool),
     "lifecycle_day_seconds": Key(_integer(1, 86_400)),
     "block_size": Key(_size(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX)),
     "block_ram_buffer_max": Key(_size(MIB)),

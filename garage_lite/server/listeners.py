@@ -255,6 +255,7 @@ def _site_context(node: Node) -> SiteContext:
         host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
+        log_requests=node.config.log_requests,
     )
 
 
@@ -281,6 +282,7 @@ def _s3_context(node: Node) -> S3Context:
         calendar=node.lifecycle.calendar,
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
+        log_requests=node.config.log_requests,
     )
 
 
@@ -294,6 +296,7 @@ def _k2v_context(node: Node) -> K2vContext:
         region=node.config.s3_api.s3_region,
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
+        log_requests=node.config.log_requests,
     )
 
 

@@ -76,11 +76,13 @@ class Endpoint:
         clock: Clock,
         entropy: Entropy,
         log_event: Callable[..., None] | None = None,
+        log_requests: bool = True,
     ) -> None:
         """`log_event` is a cheaper alternative to the logging module for the request log.
 
         It is called with the time in microseconds, a logger name, a function that formats the
-        message, and that function's arguments.
+        message, and that function's arguments. Without `log_requests`, only failed requests get a
+        line.
         """
         self.service = service
         self.draining = False
@@ -88,6 +90,7 @@ class Endpoint:
         self.in_flight = 0
         self._clock = clock
         self._log_event = log_event or _log_event
+        self._log_requests = log_requests
         self._idle: asyncio.Event | None = None
         self._requests = int.from_bytes(entropy.token(8))
         """Id of the last request. Ids count up from a random start, so that none repeats."""
@@ -141,7 +144,8 @@ class Endpoint:
             self.service.counts.sent_bytes += sent
             if self._idle is not None and not self.in_flight:
                 self._idle.set()
-            if log.isEnabledFor(logging.INFO):
+            is_logged = self._log_requests or note or not 0 < status < 400
+            if is_logged and log.isEnabledFor(logging.INFO):
                 took_us = self._clock.monotonic_us() - started_us
                 self._log_event(
                     self._clock.now_us(),

@@ -23,3 +23,5 @@ class K2vContext:
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     log_event: Callable[..., None] | None = None
     """See `S3Context.log_event`."""
+    log_requests: bool = True
+    """Whether successful requests are logged too."""

@@ -45,6 +45,7 @@ async def serve_k2v(
         clock=context.clock,
         entropy=context.entropy,
         log_event=context.log_event,
+        log_requests=context.log_requests,
         unix_mode=unix_mode,
         certificate=certificate,
     )

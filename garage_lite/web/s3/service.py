@@ -36,6 +36,7 @@ async def serve_s3(
         clock=context.clock,
         entropy=context.entropy,
         log_event=context.log_event,
+        log_requests=context.log_requests,
         unix_mode=unix_mode,
         certificate=certificate,
     )

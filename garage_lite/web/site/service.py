@@ -66,6 +66,8 @@ class SiteContext:
     """Whether request metrics are also labelled by website."""
     has_layout: Callable[[], bool] = lambda: True
     log_event: Callable[..., None] | None = None
+    log_requests: bool = True
+    """Whether successful requests are logged too."""
 
 
 async def serve_sites(
@@ -78,6 +80,7 @@ async def serve_sites(
         clock=context.clock,
         entropy=context.entropy,
         log_event=context.log_event,
+        log_requests=context.log_requests,
         unix_mode=UNIX_SOCKET_MODE,
         certificate=certificate,
     )

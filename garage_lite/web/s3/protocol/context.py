@@ -52,3 +52,5 @@ class S3Context:
     """A cheaper alternative to the logging module for the request log. It is called with the time
     in microseconds, a logger name, a function that formats the message, and that function's
     arguments."""
+    log_requests: bool = True
+    """Whether successful requests are logged too."""
