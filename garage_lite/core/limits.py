@@ -81,6 +81,10 @@ BLOCK_BYTES_MAX: Final = 64 * MIB
 INLINE_BYTES_MAX: Final = 3 * KIB
 """Objects up to this size are stored inline in the metadata store."""
 BLOCKS_IN_FLIGHT_PER_REQUEST: Final = 3
+UPLOAD_BATCH_BLOCKS: Final = 4
+UPLOAD_BATCH_BYTES: Final = 4 * MIB
+"""Maximum size of the blocks that a single node hashes and stores together. They are part of
+`MEMORY_BODY_BUFFERS`, of which one upload with three batches in flight uses 12 MiB."""
 BLOCK_DELETE_DELAY_MS: Final = 600_000
 PENDING_LEASE_MS: Final = 24 * 3_600_000
 STORAGE_LIMIT_BYTES_MIN: Final = 2_000_000

@@ -80,6 +80,19 @@ class World:
         else:
             self.files.mark(("acked", block))
 
+    async def put_batch(self, contents: list[bytes]) -> None:
+        assert self.store is not None
+        blocks = [(named(plain), [plain]) for plain in contents]
+        for block, _ in blocks:
+            self.files.mark(("putting", block))
+        try:
+            await self.store.put_batch(blocks, compress=True)
+        except NodeError:
+            self.refused += 1
+        else:
+            for block, _ in blocks:
+                self.files.mark(("acked", block))
+
     async def delete(self, plain: bytes) -> None:
         assert self.store is not None
         block = named(plain)

@@ -2,7 +2,7 @@
 
 A block is sent with the rows that reference it, and both are acknowledged together. If this node is
 the block's only owner, nothing is sent. The rows are written locally as one WAL record, and then
-the file is written.
+the file is written. The blocks of a batch share that record.
 
 Otherwise the references are sent with the block to its owners. The other rows (block-list pages,
 pending data) are included if the same nodes store them, and are sent to their own replicas
@@ -12,7 +12,7 @@ concurrently if not. Either way, a put takes one round trip.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.fetcher import BlockCosts, BlockFetcher
@@ -37,6 +37,14 @@ from garage_lite.core.tasks import gather_or_cancel
 T = TypeVar("T")
 
 _CLOSE_SECONDS: Final = 5.0
+
+
+class NewBlock(NamedTuple):
+    """The arguments of `BlockCoordinator.put` for one block of a batch."""
+
+    hash: BlockHash
+    parts: Sequence[Buffer]
+    rows: Sequence[Change]
 
 
 class BlockCoordinator:
@@ -80,6 +88,21 @@ class BlockCoordinator:
         stored = await self.store.files.prepare(parts, compress=compress)
         del parts
         await self._retry_on_new_layout(lambda: self._send(block, stored, references, others))
+
+    async def put_batch(self, blocks: Sequence[NewBlock], *, compress: bool) -> None:
+        """Like `put` for each block in turn. A single node makes all rows durable with one write,
+        and then stores the blocks together."""
+        if len(blocks) == 1 or not self.store.tables.single_node:
+            for block in blocks:
+                await self.put(block.hash, block.parts, block.rows, compress=compress)
+            return
+        # Equal blocks have the same reference row.
+        rows = {row.key: row for block in blocks for row in block.rows}
+        async with self.store.locks.hold(*(block.hash for block in blocks)):
+            await self.store.tables.write(list(rows.values()))
+            await self.store.files.put_batch(
+                [(block.hash, block.parts) for block in blocks], compress=compress
+            )
 
     async def _send(
         self,

@@ -90,6 +90,9 @@ T = TypeVar("T")
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 """Errors that indicate a bad sector or file system corruption."""
 _UNREADABLE_MAX: Final = 10_000
+_BATCH_ROOM_FACTOR: Final = 16
+"""Blocks are stored together only if the storage limit has room for this many such batches. Until a
+batch ends, its written blocks count twice, which near the limit would refuse other writes."""
 _USAGE: Final = "block usage"
 _READ_ATTEMPTS: Final = 8
 """Maximum number of corrupt copies of one block that a read encounters before it fails."""
@@ -237,6 +240,33 @@ class BlockFiles:
         put = partial(self._io.put, block, parts, compress=compress, verify=verify)
         await self._put(block, put, sum(len(part) for part in parts))
 
+    async def put_batch(
+        self, blocks: Sequence[tuple[BlockHash, Sequence[Buffer]]], *, compress: bool
+    ) -> None:
+        """Like `put` without `verify` for each block, with one thread job and one round of
+        directory syncs. After an error, any of the blocks may exist without being durable."""
+        sizes = [sum(map(len, parts)) for _, parts in blocks]
+        needed = sum(allocated_bytes(size) + PAGE_BYTES for size in sizes)
+        if not self.space.fits(_BATCH_ROOM_FACTOR * needed):
+            for block, parts in blocks:
+                await self.put(block, parts, compress=compress, verify=False)
+            return
+        distinct = dict(blocks)
+
+        def put_all() -> list[UnsyncedChange]:
+            put = partial(self._io.put, compress=compress, verify=False)
+            return [put(block, parts) for block, parts in distinct.items()]
+
+        with _timed(self.write_times, "block write", len(blocks)):
+            async with self._busy.hold(*distinct):
+                what = f"block {blocks[0][0].hex()} or a later one of its upload was not stored"
+                done = await self._write_reserved(put_all, needed, what)
+                await self._sync_changes(done)
+        self._unreadable.difference_update(distinct)
+        self.counts.written += len(blocks)
+        self.counts.written_bytes += sum(sizes)
+        self.counts.stored_bytes += sum(change.stored_bytes for change in done)
+
     async def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
         """Convert a block's content to its stored form, for `put_stored` here and on other
         nodes."""
@@ -264,9 +294,12 @@ class BlockFiles:
     ) -> UnsyncedChange:
         if not self.space.fits(size) and not self.has(block):
             raise self.space.limit_error()
+        return await self._write_reserved(put, size, f"block {block.hex()} was not stored")
+
+    async def _write_reserved(self, job: Callable[[], T], size: int, what: str) -> T:
         try:
             with self.space.reserve(size):
-                return await self._write(put, f"block {block.hex()} was not stored")
+                return await self._write(job, what)
         except DiskFull as error:
             raise self.space.disk_error(error.message) from error
 
@@ -575,15 +608,20 @@ class BlockFiles:
     async def _sync_changes(self, changes: Iterable[UnsyncedChange]) -> None:
         """Sync the changed directories. A data directory whose sync fails accepts no more
         blocks."""
-        for change in {change.directory.id: change for change in changes}.values():
+        by_directory: dict[bytes, list[UnsyncedChange]] = {}
+        for change in changes:
+            by_directory.setdefault(change.directory.id, []).append(change)
+        for group in by_directory.values():
+            change = group[0]._replace(paths=[path for each in group for path in each.paths])
             try:
                 await self._sync_change(change)
             except OSError as error:
                 change.directory.failed = f"{change.directory.path} failed: {error.strerror}"
                 log.error("%s; it takes no more blocks", change.directory.failed)
                 raise _failure(error, f"{change.directory.path} could not be synced") from error
-            if change.paths and not change.is_removal:
-                change.directory.mark_leaf_durable(change.leaf)
+            for each in group:
+                if each.paths and not each.is_removal:
+                    each.directory.mark_leaf_durable(each.leaf)
 
     async def _sync_change(self, change: UnsyncedChange) -> None:
         try:
@@ -601,8 +639,9 @@ class BlockFiles:
 
 
 @contextmanager
-def _timed(times: Histogram, name: str) -> Iterator[None]:
-    """Record the duration in `times`, and as a span of the current request if that is traced."""
+def _timed(times: Histogram, name: str, blocks: int = 1) -> Iterator[None]:
+    """Record the duration in `times` for each of the blocks, and as a span of the current request
+    if that is traced."""
     parent = current()
     clock = asyncio.get_running_loop().time
     begun = clock()
@@ -610,7 +649,9 @@ def _timed(times: Histogram, name: str) -> Iterator[None]:
         with step(parent, name) if parent is not None else nullcontext():
             yield
     finally:
-        times.observe(int((clock() - begun) * 1_000_000))
+        duration = int((clock() - begun) * 1_000_000)
+        for _ in range(blocks):
+            times.observe(duration)
 
 
 def _failure(error: OSError, what: str) -> NodeError:

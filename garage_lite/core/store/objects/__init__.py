@@ -6,6 +6,7 @@ commit          finding the current version and committing a new one
 delete          batched deletion of keys and versions
 attributes      mutable attributes of a version, such as tags
 writer          writing a byte stream as blocks
+hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks
 checksums       MD5 and S3's additional checksums
 sse_c           encryption with customer-provided keys

@@ -13,6 +13,7 @@ from __future__ import annotations
 import hashlib
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 import anycrc
@@ -110,8 +111,19 @@ class MultiDigest:
             for digest in running:
                 digest.update(part)
 
+    def split_update(self, parts: Sequence[Buffer]) -> list[Callable[[], None]]:
+        """Return the work of `update` as one job per digest. The jobs may run on different threads,
+        and must all finish before the next call of any method."""
+        self.size += sum(map(len, parts))
+        return [partial(_update, digest, parts) for digest in self._running.values()]
+
     def results(self) -> dict[str, bytes]:
         return {name: digest.digest() for name, digest in self._running.items()}
+
+
+def _update(digest: RunningDigest, parts: Sequence[Buffer]) -> None:
+    for part in parts:
+        digest.update(part)
 
 
 def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:

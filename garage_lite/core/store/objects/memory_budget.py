@@ -134,6 +134,11 @@ class MemoryBudget:
         """Number of open reservations."""
         return len(self._reservations)
 
+    @property
+    def fair_share(self) -> int:
+        """Bytes that every open stream can hold at once while leaving as much for a new one."""
+        return self.total // (len(self._reservations) + 1)
+
     def unregister(self, reservation: Reservation) -> None:
         self._reservations.discard(reservation)
 

@@ -7,9 +7,10 @@ A stream of one block sends its pending row with that block, and a copy sends it
 block references. Over a high-latency link, the final write is pipelined behind the last blocks (see
 `core/cluster/block/pipelined_commit.py`).
 
-Blocks are hashed in a thread. One job updates all digests of the stream and computes the block
-hash, and the jobs of a stream run in order. Up to three blocks per stream are in flight to disk
-while the next one is read.
+A single node collects consecutive blocks into a batch, which shares its thread jobs, its WAL record
+and its round of directory syncs. A batch is limited to the stream's share of the memory budget, and
+does not wait for a slow client. In a cluster, every batch is one block. The batches of a stream are
+hashed in order (`hashing.py`), and up to three are in flight to disk.
 
 If anything fails before the final write, such as an error or a client disconnect, the pending row
 is marked as removed and its cascade deletes everything written. No data leaks, and the previously
@@ -31,21 +32,21 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Final, Protocol
 
-from blake3 import blake3
-
 from garage_lite.core.block.chunker import Chunker
-from garage_lite.core.cluster.block.coordinator import BlockCoordinator
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator, NewBlock
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import GarageLiteError, Unavailable
-from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
+from garage_lite.core.ids import BucketId, DataId, NodeId
 from garage_lite.core.limits import (
     BLOCK_BYTES,
     BLOCKS_IN_FLIGHT_PER_REQUEST,
     INLINE_BYTES_MAX,
     PART_BYTES_MIN,
     PENDING_LEASE_MS,
+    UPLOAD_BATCH_BLOCKS,
+    UPLOAD_BATCH_BYTES,
 )
 from garage_lite.core.model.block_lists import (
     BlockEntry,
@@ -57,6 +58,7 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.hashing import PlainBlock, hash_batch
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
@@ -66,6 +68,8 @@ from garage_lite.core.tasks import TaskSet
 log = logging.getLogger("garage_lite.core.store.writing")
 
 _RENEW_MS: Final = PENDING_LEASE_MS // 2
+_BATCH_WAIT_S: Final = 0.1
+"""How long a complete block waits for the rest of its batch."""
 
 
 class WriteFunction(Protocol):
@@ -83,6 +87,8 @@ class StoreOptions:
     part_bytes_min: int = PART_BYTES_MIN
     compress: bool = True
     blocks_in_flight: int = BLOCKS_IN_FLIGHT_PER_REQUEST
+    """Maximum batches of one stream in flight. Each writes one block at a time."""
+    batch_blocks: int = UPLOAD_BATCH_BLOCKS
 
 
 @dataclass(slots=True)
@@ -146,10 +152,15 @@ class DataWriter:
         self._chunker = Chunker(storage.options.block_bytes)
         self._reservation = storage.budget.reservation(self._cut)
         self._offset = 0
+        self._batch: list[PlainBlock] = []
+        """Complete blocks that wait for the rest of their batch."""
+        self._batch_borrowed = 0
+        """Their memory, which is already detached from the reservation."""
+        self._batch_timer: asyncio.TimerHandle | None = None
         self._hashing = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._in_flight: dict[int, list[Change]] = {}
-        """Rows of the blocks that were sent but not yet acknowledged, by offset."""
+        """Rows of the batches that were sent but not yet acknowledged, by offset."""
         self._unsent = 0
         self._progress = asyncio.Event()
         self._failure: BaseException | None = None
@@ -195,7 +206,12 @@ class DataWriter:
         )
         for parts in self._chunker.feed(chunk):
             self._begin_soon()
-            self._launch(parts)
+            self._collect(parts)
+            if self._batch_is_full:
+                self._launch()
+            elif self._batch_timer is None:
+                loop = asyncio.get_running_loop()
+                self._batch_timer = loop.call_later(_BATCH_WAIT_S, self._launch)
         await self._wait_below(self._storage.options.blocks_in_flight)
 
     async def share(self, page: Sequence[BlockEntry]) -> None:
@@ -303,6 +319,7 @@ class DataWriter:
     async def abandon(self) -> None:
         """Wait for the writes in flight, then hand all written data to the cascade for deletion."""
         self._reservation.close()
+        self._storage.budget.release_detached(self._take_batch()[1])
         while self._tasks:
             await asyncio.wait(self._tasks)
         try:
@@ -335,17 +352,38 @@ class DataWriter:
     # --- blocks
 
     def _cut(self) -> None:
-        """End the current block, because the stream has ended or other streams need the memory."""
+        """End the current block and batch, because the stream has ended or other streams need the
+        memory."""
         if parts := self._chunker.cut():
-            self._launch(parts)
+            self._collect(parts)
+        if self._batch:
+            self._launch()
 
-    def _launch(self, parts: list[Buffer]) -> None:
+    def _collect(self, parts: list[Buffer]) -> None:
         size = sum(len(part) for part in parts)
-        offset, self._offset = self._offset, self._offset + size
+        self._batch.append(PlainBlock(parts, self._offset, size))
+        self._offset += size
+        self._batch_borrowed += self._reservation.detach(size)
+
+    @property
+    def _batch_is_full(self) -> bool:
+        storage, count = self._storage, len(self._batch)
+        if count >= storage.options.batch_blocks or not storage.tables.single_node:
+            return True
+        bytes_max = min(UPLOAD_BATCH_BYTES, storage.budget.fair_share)
+        return (count + 1) * storage.options.block_bytes > bytes_max
+
+    def _take_batch(self) -> tuple[list[PlainBlock], int]:
+        """Start a new batch. Return the blocks of the old one and the memory to release."""
+        if self._batch_timer is not None:
+            self._batch_timer.cancel()
+        taken = self._batch, self._batch_borrowed
+        self._batch, self._batch_borrowed, self._batch_timer = [], 0, None
+        return taken
+
+    def _launch(self) -> None:
         first = self._begun is None
-        task = asyncio.create_task(
-            self._store(parts, offset, size, self._reservation.detach(size), first)
-        )
+        task = asyncio.create_task(self._store(*self._take_batch(), first))
         if first:
             self._begun = task
         self._unsent += 1
@@ -366,30 +404,31 @@ class DataWriter:
         if self._failure is not None:
             raise self._failure
 
-    async def _store(
-        self, parts: list[Buffer], offset: int, size: int, borrowed: int, first: bool
-    ) -> None:
-        """Hash and store one block. If `first` is true, the pending row is written with it."""
+    async def _store(self, batch: list[PlainBlock], borrowed: int, first: bool) -> None:
+        """Hash and store one batch. If `first` is true, the pending row is written with it."""
+        storage = self._storage
         try:
-            loop = asyncio.get_running_loop()
             async with self._hashing:
                 if self._failure is not None:
                     return
-                block, stored = await loop.run_in_executor(
-                    self._storage.pool, hash_block, self._digests, parts, self._cipher, offset
-                )
-            del parts
+                streams = storage.budget.reservation_count
+                hashed = await hash_batch(storage.pool, self._digests, batch, self._cipher, streams)
+            ends = [block.offset + block.size for block in batch]
+            batch.clear()  # frees the plaintext of encrypted blocks
             if not first:
                 await self.begin()
-            rows = self._rows_of([BlockEntry(sum(map(len, stored)), block)], offset + size)
-            self._in_flight[offset] = rows
+            blocks = [
+                NewBlock(name, parts, self._rows_of([BlockEntry(sum(map(len, parts)), name)], end))
+                for (name, parts), end in zip(hashed, ends, strict=True)
+            ]
+            self._in_flight[ends[-1]] = [row for block in blocks for row in block.rows]
             self._unsent -= 1
             self._progress.set()
-            compress = self._storage.options.compress and self._cipher is None
-            await self._storage.blocks.put(block, stored, rows, compress=compress)
-            del self._in_flight[offset]
+            compress = storage.options.compress and self._cipher is None
+            await storage.blocks.put_batch(blocks, compress=compress)
+            del self._in_flight[ends[-1]]
         finally:
-            self._storage.budget.release_detached(borrowed)
+            storage.budget.release_detached(borrowed)
 
     def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Change]:
         reference = BlockRef(self._bucket).encode()
@@ -413,24 +452,6 @@ class DataWriter:
         storage = self._storage
         pending = Pending(state, self._lease_until_ms, storage.node, storage.boot)
         return Update(self._row, pending.encode())
-
-
-def hash_block(
-    digests: MultiDigest, parts: list[Buffer], cipher: SseCipher | None, offset: int
-) -> tuple[BlockHash, list[Buffer]]:
-    """Update the digests, encrypt the block if requested, and hash it. Runs in a thread.
-
-    Return the block hash and the bytes to store. BLAKE3 uses one thread per block, because blocks
-    are already hashed in parallel and more threads are slower at this size.
-    """
-    digests.update(parts)
-    stored = parts
-    if cipher is not None:
-        stored = [cipher.encrypt(b"".join(parts), offset)]
-    name = blake3(max_threads=1)
-    for part in stored:
-        name.update(part)
-    return BlockHash(name.digest()), stored
 
 
 async def _awaited(write: Awaitable[None]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import random
 
@@ -33,6 +34,33 @@ async def _every_state(seed: int) -> int:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(seed: int) -> None:
     assert run(_every_state(seed), seed) >= STATES_MIN
+
+
+@pytest.mark.parametrize("directories", [ONE, TWO], ids=["one disk", "two disks"])
+def test_an_acknowledged_batch_survives_a_power_cut(directories: dict[str, int]) -> None:
+    async def scenario() -> None:
+        world = World.new(1)
+        await world.open(directories)
+        await asyncio.gather(
+            world.put_batch([*CONTENTS[:4], CONTENTS[0]]), world.put_batch(CONTENTS[:2:-1])
+        )
+        assert not world.refused
+        for crash in world.files.crashes(1, variants=3):
+            await check(crash.files, crash.marks, 1)
+
+    run(scenario(), 1)
+
+
+@pytest.mark.parametrize("call", ["write", "sync", "rename", "sync_directory"])
+def test_a_batch_fails_if_a_later_block_does(call: str) -> None:
+    async def scenario() -> None:
+        world = World.new(1)
+        await world.open(ONE)
+        world.files.fail_nth(2, errno.EIO, only=call)
+        await world.put_batch(CONTENTS[:4])
+        assert world.refused == 1
+
+    run(scenario(), 1)
 
 
 async def _goes_on_after(seed: int) -> int:

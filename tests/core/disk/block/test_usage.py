@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.errors import DiskFull
 from garage_lite.core.ids import BlockHash
 from tests.core.blocks_on_disk import MemoryState, noise
 
@@ -68,4 +71,18 @@ async def test_leaves_are_removed_while_other_blocks_come_and_go(tmp_path: Path)
     await asyncio.gather(*map(come_and_go, range(18)))
     assert on_disk(tmp_path) == 0
     assert [directory.failed for directory in files.directories] == [None]
+    await files.close()
+
+
+async def test_batches_fill_the_storage_limit_and_never_exceed_it(tmp_path: Path) -> None:
+    files = await opened(tmp_path, MemoryState())
+    limit, size = 8_000_000, 100_000
+    await files.space.set_limit(limit)
+    async for _ in files.recount():
+        pass
+    with pytest.raises(DiskFull, match="storage limit reached"):
+        for first in range(0, 100, 4):
+            batch = [(block(number), [noise(number, size)]) for number in range(first, first + 4)]
+            await files.put_batch(batch, compress=False)
+    assert limit - 2 * size < files.space.used_bytes == on_disk(tmp_path) <= limit
     await files.close()

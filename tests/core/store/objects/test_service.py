@@ -142,23 +142,25 @@ async def test_a_torn_body_leaves_nothing(w: World) -> None:
     await w.nothing_left()
 
 
+@pytest.mark.parametrize(("batch_blocks", "reads_max"), [(1, 40), (4, 80)])
 async def test_a_full_disk_fails_the_put_and_leaves_nothing(
-    w: World, monkeypatch: pytest.MonkeyPatch
+    w: World, monkeypatch: pytest.MonkeyPatch, batch_blocks: int, reads_max: int
 ) -> None:
-    put, calls = w.files.put, 0
+    w.storage.options = replace(w.storage.options, batch_blocks=batch_blocks)
+    put, calls = w.files._io.put, 0
 
-    async def full(*args: object, **more: object) -> None:
+    def full(*args: object, **more: object) -> object:
         nonlocal calls
         calls += 1
         if calls > 2:
             raise DiskFull
-        await put(*args, **more)  # type: ignore[arg-type]
+        return put(*args, **more)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(w.files, "put", full)
+    monkeypatch.setattr(w.files._io, "put", full)
     body = Bytes(pattern(50 * BLOCK))
     with pytest.raises(DiskFull):
         await w.put(b"key", body)
-    assert body.asked < 40, "it must not read on after the disk failed"
+    assert body.asked < reads_max, "it must not read on after the disk failed"
     await w.nothing_left()
 
 

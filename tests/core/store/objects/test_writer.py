@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import threading
 import time
+import zlib
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,16 +15,17 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.errors import DiskFull, StorageFailed, Unavailable
-from garage_lite.core.ids import BlockHash, DataId
+from garage_lite.core.ids import DataId
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.block_lists import Pending, PendingState, decode_page
 from garage_lite.core.model.rowkeys import Table, pending_row
-from garage_lite.core.ports import Buffer
-from garage_lite.core.store.objects import writer
+from garage_lite.core.store.objects import checksums, hashing, writer
 from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.hashing import PlainBlock, hash_batch
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.sse_c import SseCipher
-from garage_lite.core.store.objects.writer import DataWriter, StoreOptions, hash_block
+from garage_lite.core.store.objects.writer import DataWriter, StoreOptions
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.test_sse_c import ENCRYPTION, KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
@@ -55,11 +58,11 @@ async def test_each_block_is_owned_by_a_row_before_it_is_there(w: World) -> None
 
 
 @pytest.mark.parametrize("most", [1, 5])
-async def test_so_many_blocks_of_a_stream_are_on_their_way(
+async def test_batches_in_flight_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most: int
 ) -> None:
     async with World(tmp_path, replace(OPTIONS, blocks_in_flight=most)) as w:
-        put, running, seen = w.blocks.put, 0, set()
+        put, running, seen = w.blocks.put_batch, 0, set()
 
         async def counted(*arguments: Any, **named: Any) -> None:
             nonlocal running
@@ -69,9 +72,9 @@ async def test_so_many_blocks_of_a_stream_are_on_their_way(
             await put(*arguments, **named)
             running -= 1
 
-        monkeypatch.setattr(w.blocks, "put", counted)
+        monkeypatch.setattr(w.blocks, "put_batch", counted)
         async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
-            await write(attempt, pattern(20 * BLOCK))
+            await write(attempt, pattern(40 * BLOCK))
             await attempt.end()
         assert max(seen) == most
 
@@ -124,31 +127,117 @@ async def test_a_refused_attempt_takes_no_room(w: World, monkeypatch: pytest.Mon
     assert not written
 
 
-async def test_the_name_is_that_of_what_is_stored() -> None:
-    content = pattern(500)
-    digests = MultiDigest([MD5])
-    block, stored = hash_block(digests, [content[:200], content[200:]], None, 0)
-    assert block == blake3(content).digest() and b"".join(stored) == content
-    cipher = SseCipher(ENCRYPTION, KEY, DATA)
-    block, stored = hash_block(digests, [content], cipher, 500)
-    assert block == blake3(b"".join(stored)).digest()
-    assert cipher.decrypt(bytes(stored[0]), 500) == content
-    assert digests.results()[MD5] == hashlib.md5(content * 2).digest()
+@pytest.mark.parametrize("streams", [1, 100], ids=["parallel", "serial"])
+@pytest.mark.parametrize("encrypted", [False, True])
+async def test_a_batch_is_hashed_as_it_is_stored(streams: int, encrypted: bool) -> None:
+    size = hashing.PARALLEL_BYTES_MIN
+    content = blake3().digest(2 * size)
+    batch = [
+        PlainBlock([content[at : at + 200], content[at + 200 : at + size]], at, size)
+        for at in (0, size)
+    ]
+    digests = MultiDigest([MD5, "SHA256", "CRC32"])
+    cipher = SseCipher(ENCRYPTION, KEY, DATA) if encrypted else None
+    hashed = await hash_batch(None, digests, batch, cipher, streams)
+    for at, (name, parts) in zip((0, size), hashed, strict=True):
+        stored = b"".join(parts)
+        assert name == blake3(stored).digest()
+        assert (cipher.decrypt(stored, at) if cipher else stored) == content[at : at + size]
+    assert digests.size == len(content)
+    assert digests.results() == {
+        MD5: hashlib.md5(content).digest(),
+        "SHA256": hashlib.sha256(content).digest(),
+        "CRC32": zlib.crc32(content).to_bytes(4, "big"),
+    }
+
+
+async def test_the_hashes_of_one_stream_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    barrier = threading.Barrier(3, timeout=30)
+    monkeypatch.setattr(checksums, "_update", lambda *_: barrier.wait())
+    monkeypatch.setattr(hashing, "_hash_block", lambda *_: barrier.wait())
+    size = hashing.PARALLEL_BYTES_MIN
+    await hash_batch(
+        None, MultiDigest([MD5, "SHA256"]), [PlainBlock([bytes(size)], 0, size)], None, 1
+    )
+    assert not barrier.broken
+
+
+def record_batches(w: World, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that receives the number of blocks in each batch."""
+    put, sizes = w.blocks.put_batch, []
+
+    async def recorded(blocks: Any, *, compress: bool) -> None:
+        sizes.append(len(blocks))
+        await put(blocks, compress=compress)
+
+    monkeypatch.setattr(w.blocks, "put_batch", recorded)
+    return sizes
+
+
+@pytest.mark.parametrize(("others", "expected"), [(0, [4, 4]), (7, [2] * 4), (100, [1] * 8)])
+async def test_batches_shrink_to_a_share_of_the_budget(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, others: int, expected: list[int]
+) -> None:
+    monkeypatch.setattr(writer, "_BATCH_WAIT_S", 3600)
+    async with World(tmp_path, budget=MemoryBudget(20 * BLOCK)) as w:
+        sizes = record_batches(w, monkeypatch)
+        for _ in range(others):
+            w.budget.reservation(lambda: None)
+        await w.put(b"key", pattern(8 * BLOCK))
+        assert sizes == expected
+        assert w.budget.free == w.budget.total
+        assert await w.get(b"key") == pattern(8 * BLOCK)
+
+
+async def test_a_batch_does_not_wait_for_a_stalled_client(w: World) -> None:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
+        await attempt.add(pattern(2 * BLOCK))
+        async with asyncio.timeout(30):
+            while w.budget.free < w.budget.total:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        assert w.files.counts.written == 2
+    await w.nothing_left()
+
+
+async def test_an_abandoned_batch_is_dropped(w: World) -> None:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
+        await attempt.add(pattern(2 * BLOCK))
+    assert (w.budget.free, w.budget.detached, w.files.counts.written) == (w.budget.total, 0, 0)
+    await w.nothing_left()
+
+
+async def test_a_batch_is_referenced_and_locked_before_it_is_stored(
+    w: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put, seen = w.files.put_batch, []
+
+    async def observed(blocks: Any, *, compress: bool) -> None:
+        seen.append((await w.count(Table.BLOCK_REF), len(w.blocks.store.locks)))
+        await put(blocks, compress=compress)
+
+    monkeypatch.setattr(writer, "_BATCH_WAIT_S", 3600)
+    monkeypatch.setattr(w.files, "put_batch", observed)
+    content = bytes(2 * BLOCK) + pattern(BLOCK) + bytes(BLOCK)
+    await w.put(b"key", content)
+    assert seen == [(2, 2)]
+    assert await w.get(b"key") == content
+    await w.objects.delete(w.bucket, b"key")
+    await w.nothing_left()
 
 
 async def test_blocks_are_digested_in_order_however_slow_a_thread_is(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def slow(
-        digests: MultiDigest, parts: list[Buffer], cipher: SseCipher | None, offset: int
-    ) -> tuple[BlockHash, list[Buffer]]:
-        if offset == 0:
-            time.sleep(0.03)
-        return hash_block(digests, parts, cipher, offset)
+    hash_serially = hashing._hash_serially
 
-    monkeypatch.setattr(writer, "hash_block", slow)
-    version = await w.put(b"key", pattern(4 * BLOCK))
-    assert version.etag == hashlib.md5(pattern(4 * BLOCK)).digest()
+    def slow(digests: MultiDigest, batch: list[PlainBlock], cipher: SseCipher | None) -> Any:
+        if batch[0].offset == 0:
+            time.sleep(0.03)
+        return hash_serially(digests, batch, cipher)
+
+    monkeypatch.setattr(hashing, "_hash_serially", slow)
+    version = await w.put(b"key", pattern(12 * BLOCK))
+    assert version.etag == hashlib.md5(pattern(12 * BLOCK)).digest()
 
 
 async def test_large_blocks_are_sent_in_pieces(w: World) -> None:
