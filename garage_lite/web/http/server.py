@@ -43,6 +43,9 @@ ACCEPTS_PER_ITERATION: Final = 64
 before a full listener can evict another connection for it."""
 READ_BUFFER_BYTES: Final = 16 * KIB
 """Reading a body pauses when twice this amount is buffered."""
+UNSENT_BYTES_MAX: Final = 256 * KIB
+"""Maximum bytes that the kernel queues for a client, not counting those in flight. By default it
+takes up to 4 MiB, which the node would read and verify for every slow client as it arrives."""
 QUIET_ITERATIONS: Final = 4
 """Loop iterations without a new connection, after which all accepted ones have been registered."""
 CLOSE_ITERATIONS_MAX: Final = 100
@@ -227,6 +230,8 @@ async def listen(
         for listened in listener.sockets:  # asyncio uses one number for backlog and accept batch
             with listened.dup() as same:
                 same.listen(BACKLOG)
+                if same.family != socket.AF_UNIX:  # accepted connections inherit the option
+                    same.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
         return listener
     except OSError as error:
         raise CannotListen(f"can't listen on {address}: {describe_socket_error(error)}") from error

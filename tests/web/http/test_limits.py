@@ -178,3 +178,12 @@ async def test_big_documents_share_a_bound(
     slow.close()
     await until(lambda: not stream._documents)
     assert await enable(small.ljust(200 * KIB)) == 200
+
+
+async def test_the_kernel_queues_little_for_a_client(w: S3World, connect: Connect) -> None:
+    await connect()
+    await until(lambda: bool(w.server._web_server.connections))
+    connection: Any = w.server._web_server.connections[0]
+    accepted = connection.transport.get_extra_info("socket")
+    limit = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT)
+    assert limit == http_server.UNSENT_BYTES_MAX

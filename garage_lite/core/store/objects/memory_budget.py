@@ -12,6 +12,9 @@ reclaimable, so no number of streams can deadlock.
 
 Streams that have been completely idle for that long, such as a paused video, release their memory
 as soon as any stream waits. Enough is reclaimed from them at once to satisfy all waiters.
+
+A stream that has paused with almost none of its reservation used loses the unused part much sooner.
+Otherwise a few dozen slow uploads would keep the whole budget reserved and empty.
 """
 
 from __future__ import annotations
@@ -24,6 +27,9 @@ from typing import Final, NamedTuple
 
 RECLAIM_AFTER_S: Final = 0.5
 """How long a stream may spend on one block while other streams wait for memory."""
+_TRIM_DIVISOR: Final = 16
+"""A stream that has filled less than this fraction (1/n) of its latest grant may pause for the same
+fraction of `reclaim_after_s`."""
 
 
 class _Waiter(NamedTuple):
@@ -45,7 +51,7 @@ class Reservation:
     """One stream's share of the budget. Created by `MemoryBudget.reservation`, and must be
     closed."""
 
-    __slots__ = ("_budget", "let_go", "moved_at", "reserved", "since", "used")
+    __slots__ = ("_budget", "let_go", "moved_at", "reserved", "since", "used", "used_before")
 
     def __init__(self, budget: MemoryBudget, let_go: Callable[[], None]) -> None:
         self._budget = budget
@@ -54,6 +60,8 @@ class Reservation:
         block."""
         self.reserved = 0
         self.used = 0
+        self.used_before = 0
+        """The value of `used` before the latest grant."""
         self.since = 0.0
         """Event loop time at which the current reservation began."""
         self.moved_at = 0.0
@@ -122,6 +130,7 @@ class MemoryBudget:
         self._reservations: set[Reservation] = set()
         self._waiters: deque[_Waiter] = deque()
         self._timer: asyncio.TimerHandle | None = None
+        self._trim_timer: asyncio.TimerHandle | None = None
         self._serving = False
 
     def reservation(self, let_go: Callable[[], None]) -> Reservation:
@@ -138,6 +147,11 @@ class MemoryBudget:
     def fair_share(self) -> int:
         """Bytes that every open stream can hold at once while leaving as much for a new one."""
         return self.total // (len(self._reservations) + 1)
+
+    @property
+    def waiter_count(self) -> int:
+        """Number of streams that are waiting for memory."""
+        return len(self._waiters)
 
     def unregister(self, reservation: Reservation) -> None:
         self._reservations.discard(reservation)
@@ -163,6 +177,7 @@ class MemoryBudget:
         self._waiters.append(waiter)
         if self._timer is None:
             self._timer = loop.call_later(self._reclaim_after_s, self._on_reclaim_timer)
+        self._schedule_trim()
         self._serve()
         self._reclaim_from_idle()
         try:
@@ -186,6 +201,7 @@ class MemoryBudget:
         reservation.touch()
         if not reservation.reserved:
             reservation.since = reservation.moved_at
+        reservation.used_before = reservation.used
         reservation.reserved += amount
         self.free -= amount
 
@@ -267,6 +283,28 @@ class MemoryBudget:
             reservation.trim()
             if self._waiters:
                 reservation.let_go()
+
+    def _schedule_trim(self) -> None:
+        if self._waiters and self._trim_timer is None:
+            self._trim_timer = asyncio.get_running_loop().call_later(
+                self._reclaim_after_s / _TRIM_DIVISOR, self._on_trim_timer
+            )
+
+    def _on_trim_timer(self) -> None:
+        """Release the unused memory of paused streams that have hardly used their latest grant."""
+        self._trim_timer = None
+        before = asyncio.get_running_loop().time() - self._reclaim_after_s / _TRIM_DIVISOR
+        paused = [
+            one
+            for one in self._reservations
+            if one.reserved > one.used
+            and one.moved_at <= before
+            and 0 <= (one.used - one.used_before) * _TRIM_DIVISOR < one.reserved - one.used_before
+        ]
+        for reservation in sorted(paused, key=lambda reservation: reservation.moved_at):
+            if self._waiters:
+                reservation.trim()
+        self._schedule_trim()
 
     def _on_reclaim_timer(self) -> None:
         """Reclaim memory from slow streams if the first waiter has waited long enough."""

@@ -5,7 +5,8 @@ therefore depends neither on the object's size nor on the position of the range.
 prefetched.
 
 Each block is charged to the memory budget shared by all bodies. If other streams are waiting for
-memory, a slow client's block is dropped and fetched again when the client continues.
+memory, a slow client's block is dropped and fetched again when the client continues. The more
+streams are waiting, the sooner that happens.
 
 A span is the requested byte range within one block. Spans are produced in order.
 """
@@ -44,13 +45,23 @@ from garage_lite.core.store.objects.writer import Storage
 PIECE_BYTES: Final = 256 * 1024
 """Maximum bytes handed to a client at a time. Each piece is a copy, so that its block can be
 freed."""
-_PIECE_BYTES_MIN: Final = 32 * 1024
+_PIECE_BYTES_MIN: Final = 16 * 1024
 _PIECES_BYTES: Final = 32 * PIECE_BYTES
 """Total size of the pieces, divided among all blocks in flight. A piece stays in memory for as long
 as its client takes to receive it."""
 _BLOCKS_IN_FLIGHT: Final = 3
 """Blocks per stream that are being fetched or sent. Two would not fill 50 Mbit/s on a 200 ms
 link."""
+_QUEUE_SECONDS: Final = 0.25
+"""Time in which all waiting streams should get memory, even if every client is slow."""
+
+
+def patience_seconds(waiters: int, blocks: int) -> float:
+    """Return how long a stream may keep its blocks while its client accepts nothing.
+
+    `waiters` streams are queued for a budget that has room for `blocks` blocks.
+    """
+    return _QUEUE_SECONDS * min(1.0, blocks / waiters)
 
 
 class BlockSpan(NamedTuple):
@@ -256,7 +267,7 @@ class _Fetch:
         self._span = span
         self._cipher = cipher
         self._content: memoryview | None = None
-        self._reservation = storage.budget.reservation(self._drop_block)
+        self._reservation = storage.budget.reservation(self.drop_block)
         self._prefetch_task: asyncio.Task[None] | None = None
 
     def prefetch(self) -> None:
@@ -302,7 +313,7 @@ class _Fetch:
     def touch(self) -> None:
         self._reservation.touch()
 
-    def _drop_block(self) -> None:
+    def drop_block(self) -> None:
         if self._content is not None:
             self._content = None
             self._reservation.drop()
@@ -357,6 +368,8 @@ class ObjectStream:
         self._fetches: deque[_Fetch] = deque()
         self._pieces: AsyncGenerator[bytes, None] | None = None
         self._next: bytes | None = None
+        self._give_way: asyncio.Handle | None = None
+        """The scheduled release of this stream's blocks, while it waits for its client."""
         self._left = self._unplanned = end - start
         """Bytes not yet returned, and the subset of them that no fetch covers yet."""
 
@@ -379,6 +392,7 @@ class ObjectStream:
         return self
 
     async def __anext__(self) -> bytes:
+        self._cancel_give_way()
         piece, self._next = self._next, None
         try:
             if piece is None:
@@ -390,10 +404,31 @@ class ObjectStream:
             await self.aclose()
             raise StopAsyncIteration
         self._left -= len(piece)
+        budget = self._storage.budget
+        if budget.waiter_count:
+            blocks = max(1, budget.total // self._storage.options.block_bytes)
+            self._give_way = asyncio.get_running_loop().call_later(
+                patience_seconds(budget.waiter_count, blocks), self._on_client_slow
+            )
         return piece
+
+    def _on_client_slow(self) -> None:
+        # If only the event loop was late, the consumer is already scheduled and cancels this.
+        self._give_way = asyncio.get_running_loop().call_soon(self._drop_blocks)
+
+    def _drop_blocks(self) -> None:
+        for fetch in reversed(self._fetches):
+            if self._storage.budget.waiter_count:
+                fetch.drop_block()
+
+    def _cancel_give_way(self) -> None:
+        if self._give_way is not None:
+            self._give_way.cancel()
+            self._give_way = None
 
     async def aclose(self) -> None:
         """Release all resources. May be called at any time and more than once."""
+        self._cancel_give_way()
         for fetch in self._fetches:
             fetch.close()
         self._fetches.clear()
