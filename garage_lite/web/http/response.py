@@ -85,6 +85,8 @@ async def send(
     head = encode_head(reply, keep_alive=keep_alive, common=common)
     transport = connection.transport
     if transport is None or transport.is_closing():
+        if reply.stream is not None:
+            await reply.stream.aclose()
         raise ConnectionResetError("the client has gone")
     if not with_body or reply.status in _NO_BODY:
         transport.write(head)

@@ -8,6 +8,9 @@ Each block is charged to the memory budget shared by all bodies. If other stream
 memory, a slow client's block is dropped and fetched again when the client continues. The more
 streams are waiting, the sooner that happens.
 
+An object of one block is read in one step, without a stream of spans, while few requests are in
+flight.
+
 A span is the requested byte range within one block. Spans are produced in order.
 """
 
@@ -39,6 +42,7 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
+from garage_lite.core.store.objects.memory_budget import Reservation
 from garage_lite.core.store.objects.sse_c import CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.writer import Storage
 
@@ -301,8 +305,7 @@ class _Fetch:
 
     async def _load(self) -> None:
         content = await self._storage.blocks.get(self._span.block.hash)
-        if len(content) != self._span.block.size:
-            raise StorageFailed("a block's length is not what the object's block list says")
+        _check_length(content, self._span.block)
         if self._cipher is not None:
             content = await asyncio.get_running_loop().run_in_executor(
                 self._storage.pool, self._cipher.decrypt, content, self._span.offset
@@ -324,6 +327,11 @@ class _Fetch:
             self._prefetch_task = None
         self._content = None
         self._reservation.close()
+
+
+def _check_length(content: bytes, block: BlockEntry) -> None:
+    if len(content) != block.size:
+        raise StorageFailed("a block's length is not what the object's block list says")
 
 
 def _retrieve_exception(task: asyncio.Task[None]) -> None:
@@ -491,13 +499,65 @@ async def read_version(
     fail.
     """
     if version.kind is VersionKind.INLINE:
-        return _SingleChunkStream((await _inline(storage, bucket, version, key))[start:end])
+        return _LoadedStream((await _inline(storage, bucket, version, key))[start:end])
+    if start < end and (block := _only_block(storage, bucket, version)) is not None:
+        loaded = await _read_only_block(storage, bucket, version, block, start, end)
+        if loaded is not None:
+            return loaded
     stream = ObjectStream(storage, bucket, version, start, end, key)
     if start < end:
         await stream.begin()
     else:
         await stream.aclose()
     return stream
+
+
+def _only_block(storage: Storage, bucket: BucketId, version: ObjectVersion) -> BlockEntry | None:
+    """Return the block of an unencrypted version that has only one, if its page is stored here."""
+    if version.kind is not VersionKind.BLOCKS or version.meta.encryption:
+        return None
+    if version.size > storage.options.block_bytes:
+        return None
+    try:
+        page = storage.tables.durable().get(page_row(bucket, DataId(version.id), end=version.size))
+    except DamagedRow:  # The general path asks the other replicas.
+        return None
+    blocks = decode_page(page) if page else []
+    return blocks[0] if len(blocks) == 1 and blocks[0].size == version.size else None
+
+
+async def _read_only_block(
+    storage: Storage,
+    bucket: BucketId,
+    version: ObjectVersion,
+    block: BlockEntry,
+    start: int,
+    end: int,
+) -> ByteStream | None:
+    """Read the bytes [start, end) of a version's only block, or return None if memory is short.
+
+    The result stays in memory until its client has taken it, so it counts as a piece.
+    """
+    budget = storage.budget
+    if end - start > max(_PIECES_BYTES // 2 // (budget.reservation_count + 1), _PIECE_BYTES_MIN):
+        return None
+    reservation = budget.reservation(_keep_loading)
+    try:
+        if not reservation.try_acquire(block.size):
+            reservation.close()
+            return None
+        with storage.blocks.leases.hold(bucket, version.id):
+            content = await storage.blocks.get(block.hash)
+        _check_length(content, block)
+    except BaseException:
+        reservation.close()
+        raise
+    reservation.drop()
+    return _LoadedStream(content[start:end], reservation)
+
+
+def _keep_loading() -> None:
+    """Do nothing. The memory of a block that is being read is released when the read ends."""
 
 
 async def _inline(
@@ -510,20 +570,27 @@ async def _inline(
     return content if cipher is None else cipher.decrypt(content, 0)
 
 
-class _SingleChunkStream:
-    """A stream of one chunk, or of none if the content is empty."""
+class _LoadedStream:
+    """A stream of content that is already in memory. It closes `reservation` when it ends."""
 
-    def __init__(self, content: bytes) -> None:
+    def __init__(self, content: bytes, reservation: Reservation | None = None) -> None:
         self._content = content
+        self._position = 0
+        self._reservation = reservation
 
-    def __aiter__(self) -> _SingleChunkStream:
+    def __aiter__(self) -> _LoadedStream:
         return self
 
     async def __anext__(self) -> bytes:
-        content, self._content = self._content, b""
-        if not content:
+        piece = self._content[self._position : self._position + PIECE_BYTES]
+        if not piece:
+            await self.aclose()
             raise StopAsyncIteration
-        return content
+        self._position += len(piece)
+        return piece
 
     async def aclose(self) -> None:
         self._content = b""
+        if self._reservation is not None:
+            self._reservation.close()
+            self._reservation = None

@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
+import pytest
+
+from garage_lite.core.errors import BlockCorrupt
+from garage_lite.core.store.objects import reader
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.reader import patience_seconds
+from garage_lite.web.http.response import HttpResponse, send
 from tests.core.store.world import BLOCK, World, pattern
 
 
@@ -42,3 +48,35 @@ async def test_an_almost_empty_reservation_is_trimmed_early():
     await trickling.acquire(2, 100)
     await waiting.acquire(90, 90)
     assert (busy.reserved, trickling.reserved, dropped) == (100, 2, [])
+
+
+@pytest.mark.parametrize("content", [pattern(BLOCK), b"a" * BLOCK], ids=["plain", "compressed"])
+async def test_one_block_is_read_without_a_stream_and_verified(w, monkeypatch, content):
+    await w.put(b"key", content)
+    monkeypatch.delattr(reader, "ObjectStream")
+    assert await w.get(b"key") == content
+    assert await w.get(b"key", 7, 300) == content[7:300]
+    (path,) = (w.directory / "data").glob("??/??/*")
+    path.write_bytes(path.read_bytes()[:-1] + b"?")
+    with pytest.raises(BlockCorrupt):
+        await w.get(b"key", 0, 1)
+    assert (w.budget.free, w.budget.reservation_count) == (w.budget.total, 0)
+    assert not len(w.blocks.store.leases)
+
+
+async def test_one_block_waits_its_turn_if_memory_is_short(w):
+    await w.put(b"key", pattern(BLOCK))
+    other = w.budget.reservation(lambda: other.close())
+    await other.acquire(w.budget.total, w.budget.total)
+    assert await w.get(b"key") == pattern(BLOCK)
+    assert (other.reserved, w.budget.reservation_count) == (0, 0)
+
+
+@pytest.mark.parametrize("blocks", [1, 5])
+async def test_a_response_to_a_client_that_has_gone_releases_its_stream(w, blocks):
+    version = await w.put(b"key", pattern(blocks * BLOCK))
+    stream = await w.objects.read(w.bucket.id, version, 0, version.size)
+    reply, gone = HttpResponse(stream=stream, length=version.size), SimpleNamespace(transport=None)
+    with pytest.raises(ConnectionResetError):
+        await send(gone, reply, keep_alive=True, common="", with_body=True)
+    assert (w.budget.reservation_count, len(w.blocks.store.leases)) == (0, 0)
