@@ -345,6 +345,30 @@ class BlockFiles:
         self.counts.read_bytes += len(content)
         return content
 
+    async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        """Return the verified content of several blocks, read in one thread job.
+
+        The result ends before the first block that is missing, corrupt or unreadable. The caller
+        must `get` that block, which reports the fault and starts its repair.
+        """
+
+        def read() -> list[bytes]:
+            contents = []
+            for block in blocks:
+                try:
+                    contents.append(self._io.fetch(block, self._io.read))
+                except (NodeError, OSError):
+                    break
+            return contents
+
+        with _timed(self.read_times, "block read"):
+            async with self._reads:
+                contents = await self._read(read)
+        self._unreadable.difference_update(blocks[: len(contents)])
+        self.counts.read += len(contents)
+        self.counts.read_bytes += sum(map(len, contents))
+        return contents
+
     async def get_stored(self, block: BlockHash) -> StoredBlock:
         """Return a block in its stored form, verified, for sending to a peer. Raises the same
         errors as `get`."""

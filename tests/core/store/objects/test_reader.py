@@ -80,3 +80,50 @@ async def test_a_response_to_a_client_that_has_gone_releases_its_stream(w, block
     with pytest.raises(ConnectionResetError):
         await send(gone, reply, keep_alive=True, common="", with_body=True)
     assert (w.budget.reservation_count, len(w.blocks.store.leases)) == (0, 0)
+
+
+@pytest.fixture
+def batches(w, monkeypatch):
+    """The sizes of the batches that were read. Every client counts as keeping up."""
+    sizes, get_batch = [], w.files.get_batch
+
+    async def counted(blocks):
+        sizes.append(len(blocks))
+        return await get_batch(blocks)
+
+    monkeypatch.setattr(w.files, "get_batch", counted)
+    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", float("inf"))
+    return sizes
+
+
+async def test_a_fast_client_gets_batches_and_a_slow_one_does_not(w, batches, monkeypatch):
+    content = pattern(21 * BLOCK)
+    await w.put(b"key", content)
+    assert await w.get(b"key", 5, len(content) - 5) == content[5:-5]
+    assert batches == [4, 4, 4, 4]
+    assert w.files.counts.read == 21
+    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 0)
+    assert await w.get(b"key") == content
+    assert len(batches) == 4
+
+
+async def test_a_corrupt_block_in_a_batch_is_quarantined_and_never_sent(w, batches):
+    content = pattern(20 * BLOCK)
+    version = await w.put(b"key", content)
+    for path in (w.directory / "data").glob("??/??/*"):
+        if path.read_bytes() == content[10 * BLOCK : 11 * BLOCK]:
+            path.write_bytes(bytes(BLOCK))
+    stream = await w.objects.read(w.bucket.id, version, 0, version.size)
+    assert b"".join([await anext(stream) for _ in range(10)]) == content[: 10 * BLOCK]
+    with pytest.raises(BlockCorrupt):
+        await anext(stream)
+    assert (batches, w.files.counts.corrupted) == ([4, 4], 1)
+    assert w.budget.free == w.budget.total
+
+
+async def test_blocks_that_a_batch_missed_are_fetched_one_by_one(w, batches, monkeypatch):
+    content, get_batch = pattern(20 * BLOCK), w.files.get_batch
+    await w.put(b"key", content)
+    monkeypatch.setattr(w.files, "get_batch", lambda blocks: get_batch(blocks[:1]))
+    assert await w.get(b"key") == content
+    assert batches == [1]
