@@ -27,6 +27,8 @@ from typing import Final, NamedTuple
 
 RECLAIM_AFTER_S: Final = 0.5
 """How long a stream may spend on one block while other streams wait for memory."""
+_RETURNING_WAITERS_MAX: Final = 8
+"""Places in the queue for streams that lost their memory for being slow."""
 _TRIM_DIVISOR: Final = 16
 """A stream that has filled less than this fraction (1/n) of its latest grant may pause for the same
 fraction of `reclaim_after_s`."""
@@ -79,6 +81,10 @@ class Reservation:
         self.touch()
         await self._budget.grant(self, chunk, max(chunk, room))
 
+    async def acquire_again(self, size: int) -> None:
+        """Like `acquire`, for a stream that had to release these bytes because it was slow."""
+        await self._budget.grant_again(self, size)
+
     def try_acquire(self, chunk: int) -> bool:
         """Like `acquire`, but return False instead of waiting or overtaking a waiter."""
         return self._budget.grant_now(self, chunk, chunk)
@@ -130,6 +136,9 @@ class MemoryBudget:
         self._reservations: set[Reservation] = set()
         self._waiters: deque[_Waiter] = deque()
         self._timer: asyncio.TimerHandle | None = None
+        self._returning = asyncio.Semaphore(_RETURNING_WAITERS_MAX)
+        self._held_back = 0
+        """Number of streams that are waiting for `_returning`."""
         self._trim_timer: asyncio.TimerHandle | None = None
         self._serving = False
 
@@ -151,7 +160,7 @@ class MemoryBudget:
     @property
     def waiter_count(self) -> int:
         """Number of streams that are waiting for memory."""
-        return len(self._waiters)
+        return len(self._waiters) + self._held_back
 
     def unregister(self, reservation: Reservation) -> None:
         self._reservations.discard(reservation)
@@ -187,6 +196,18 @@ class MemoryBudget:
                 self._waiters.remove(waiter)
             self._serve()
             raise
+
+    async def grant_again(self, reservation: Reservation, size: int) -> None:
+        """Queue only a few slow streams at a time, so that others never wait behind hundreds."""
+        self._held_back += 1
+        try:
+            await self._returning.acquire()
+        finally:
+            self._held_back -= 1
+        try:
+            await reservation.acquire(size, size)
+        finally:
+            self._returning.release()
 
     def release_detached(self, amount: int) -> None:
         """Release the amount returned by `Reservation.detach`, after its data has been stored."""

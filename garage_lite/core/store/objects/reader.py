@@ -276,6 +276,7 @@ class _Fetch:
         self._span = span
         self._cipher = cipher
         self._content: memoryview | None = None
+        self._was_dropped = False
         self._reservation = storage.budget.reservation(self.drop_block)
         self._prefetch_task: asyncio.Task[None] | None = None
 
@@ -335,7 +336,10 @@ class _Fetch:
             if self._content is not None:
                 return
         size = self._span.block.size
-        await self._reservation.acquire(size, size)
+        if self._was_dropped:
+            await self._reservation.acquire_again(size)
+        else:
+            await self._reservation.acquire(size, size)
         await self._load()
 
     async def _load(self) -> None:
@@ -354,6 +358,7 @@ class _Fetch:
     def drop_block(self) -> None:
         if self._content is not None:
             self._content = None
+            self._was_dropped = True
             self._reservation.drop()
 
     def close(self) -> None:

@@ -127,3 +127,22 @@ async def test_blocks_that_a_batch_missed_are_fetched_one_by_one(w, batches, mon
     monkeypatch.setattr(w.files, "get_batch", lambda blocks: get_batch(blocks[:1]))
     assert await w.get(b"key") == content
     assert batches == [1]
+
+
+async def test_a_new_stream_waits_behind_few_of_the_slow_ones():
+    budget, order = MemoryBudget(10, reclaim_after_s=60), []
+    first = budget.reservation(lambda: None)
+    await first.acquire(10, 10)
+
+    async def read(name):
+        one = budget.reservation(lambda: None)
+        await (one.acquire(10, 10) if name == "new" else one.acquire_again(10))
+        order.append(name)
+        one.close()
+
+    readers = asyncio.gather(*map(read, [*range(100), "new"]))
+    await asyncio.sleep(0)
+    assert budget.waiter_count == 101
+    first.close()
+    await readers
+    assert order == [*range(8), "new", *range(8, 100)]
