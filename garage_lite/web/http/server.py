@@ -43,7 +43,7 @@ ACCEPTS_PER_ITERATION: Final = 64
 before a full listener can evict another connection for it."""
 READ_BUFFER_BYTES: Final = 16 * KIB
 """Reading a body pauses when twice this amount is buffered."""
-UNSENT_BYTES_MAX: Final = 256 * KIB
+UNSENT_BYTES_MAX: Final = 512 * KIB
 """Maximum bytes that the kernel queues for a client, not counting those in flight. By default it
 takes up to 4 MiB, which the node would read and verify for every slow client as it arrives."""
 QUIET_ITERATIONS: Final = 4

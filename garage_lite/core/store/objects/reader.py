@@ -44,14 +44,14 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
-from garage_lite.core.store.objects.memory_budget import Reservation
+from garage_lite.core.store.objects.memory_budget import RECLAIM_AFTER_S, Reservation
 from garage_lite.core.store.objects.sse_c import CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
 """Maximum bytes handed to a client at a time. Each piece is a copy, so that its block can be
 freed."""
-_PIECE_BYTES_MIN: Final = 16 * 1024
+_PIECE_BYTES_MIN: Final = 32 * 1024
 _PIECES_BYTES: Final = 32 * PIECE_BYTES
 """Total size of the pieces, divided among all blocks in flight. A piece stays in memory for as long
 as its client takes to receive it."""
@@ -63,6 +63,10 @@ _KEEPING_UP_SECONDS: Final = 0.1
 """A client keeps up if it takes each block within this time."""
 _QUEUE_SECONDS: Final = 0.25
 """Time in which all waiting streams should get memory, even if every client is slow."""
+_STEADY_BYTES: Final = 2 * 1024 * 1024
+"""A client that has taken this much without a long pause is not slow. Socket buffers hold less."""
+_CROWD_RESERVATIONS: Final = 512
+"""Above this number of blocks in flight, the smallest piece is halved to save memory."""
 
 
 def patience_seconds(waiters: int, blocks: int) -> float:
@@ -322,7 +326,9 @@ class _Fetch:
             if self._content is None:
                 await self._get()
             assert self._content is not None
-            share = max(_PIECES_BYTES // self._storage.budget.reservation_count, _PIECE_BYTES_MIN)
+            count = self._storage.budget.reservation_count
+            least = _PIECE_BYTES_MIN // 2 if count > _CROWD_RESERVATIONS else _PIECE_BYTES_MIN
+            share = max(_PIECES_BYTES // count, least)
             piece = bytes(self._content[position : min(last, position + min(share, PIECE_BYTES))])
             position += len(piece)
             if position == last:
@@ -418,6 +424,10 @@ class ObjectStream:
         self._next: bytes | None = None
         self._give_way: asyncio.Handle | None = None
         """The scheduled release of this stream's blocks, while it waits for its client."""
+        self._loop = asyncio.get_running_loop()
+        self._handed_at = 0.0
+        self._steady_bytes = 0
+        """Bytes that the client has taken since its last long pause."""
         self._may_batch = self._encryption is None
         """False once a block was not available locally."""
         self._quick_blocks = 0
@@ -446,6 +456,8 @@ class ObjectStream:
 
     async def __anext__(self) -> bytes:
         self._cancel_give_way()
+        if self._loop.time() - self._handed_at >= RECLAIM_AFTER_S:
+            self._steady_bytes = 0
         piece, self._next = self._next, None
         try:
             if piece is None:
@@ -457,17 +469,19 @@ class ObjectStream:
             await self.aclose()
             raise StopAsyncIteration
         self._left -= len(piece)
+        self._steady_bytes += len(piece)
+        self._handed_at = self._loop.time()
         budget = self._storage.budget
-        if budget.waiter_count:
+        if self._steady_bytes < _STEADY_BYTES and budget.waiter_count:
             blocks = max(1, budget.total // self._storage.options.block_bytes)
-            self._give_way = asyncio.get_running_loop().call_later(
+            self._give_way = self._loop.call_later(
                 patience_seconds(budget.waiter_count, blocks), self._on_client_slow
             )
         return piece
 
     def _on_client_slow(self) -> None:
         # If only the event loop was late, the consumer is already scheduled and cancels this.
-        self._give_way = asyncio.get_running_loop().call_soon(self._drop_blocks)
+        self._give_way = self._loop.call_soon(self._drop_blocks)
 
     def _drop_blocks(self) -> None:
         for fetch in reversed(self._fetches):
@@ -503,7 +517,7 @@ class ObjectStream:
                 self._pieces = None
             if self._left <= 0:
                 return None
-            now = asyncio.get_running_loop().time()
+            now = self._loop.time()
             is_quick = now - self._block_started < _KEEPING_UP_SECONDS
             self._quick_blocks = self._quick_blocks + 1 if is_quick else 0
             self._block_started = now
