@@ -230,7 +230,9 @@ async def listen(
         for listened in listener.sockets:  # asyncio uses one number for backlog and accept batch
             with listened.dup() as same:
                 same.listen(BACKLOG)
-                if same.family != socket.AF_UNIX:  # accepted connections inherit the option
+                # Accepted connections inherit the option. It only saves work, and Unix sockets and
+                # some sandboxes do not have it.
+                with suppress(OSError):
                     same.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
         return listener
     except OSError as error:
