@@ -264,8 +264,8 @@ def check_backup(box: Box, stored: Stored) -> None:
     box.run("garage-lite", "backup", "restore", BACKUP, "--directory", state)
     box.run("systemctl", "start", "garage-lite")
     stored.check(box, "a backup and a restore")
-    box.run(*large, "-o", "/tmp/large")
-    box.run("cmp", "/tmp/large", "/usr/bin/bash")
+    box.run(*large, "-o", "restored-object")
+    box.run("cmp", "restored-object", "/usr/bin/bash")
     box.run("garage-lite", "backup", "run")
     print("  backed up and restored, the objects are there", flush=True)
 
