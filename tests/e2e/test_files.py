@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -117,14 +118,17 @@ def test_dropped_files_ask_before_they_replace(
 
 
 class Held:
-    """Holds back the upload of one part, and records which parts were sent."""
+    """Holds back the upload of one of the three parts of `film`, and records which were sent."""
 
     def __init__(self, page: Page, number: int) -> None:
         self.routes: list[Route] = []
         self.sent: list[int] = []
+        self._page = page
+        self._others = {1, 2, 3} - {number}
         self._free = False
         page.route(re.compile(rf"/parts/{number}\?"), self._hold)
         page.on("request", self._see)
+        page.on("requestfinished", self._finish)
 
     def _hold(self, route: Route) -> None:
         if self._free:
@@ -137,6 +141,22 @@ class Held:
         if found:
             self.sent.append(int(found[1]))
 
+    def _finish(self, request: Request) -> None:
+        found = re.search(r"/parts/(\d+)\?", request.url)
+        if found:
+            self._others.discard(int(found[1]))
+
+    def wait_for_others(self) -> None:
+        """Wait until the node has acknowledged the other parts. The progress that the page shows
+        is not enough, since it includes bytes that were only sent."""
+        deadline = time.monotonic() + 120
+        while self._others or not self.routes:
+            assert time.monotonic() < deadline, f"parts {self._others} were not acknowledged"
+            self._page.wait_for_timeout(50)
+        expect(self._page.get_by_role("region", name="Uploads")).to_contain_text("9.44 MB")
+        # Let the page handle the responses.
+        self._page.evaluate("new Promise(requestAnimationFrame)")
+
     def let_go(self) -> None:
         self._free = True
         for route in self.routes:
@@ -148,11 +168,6 @@ def film(tmp_path: Path) -> Path:
     path = tmp_path / "film.bin"
     path.write_bytes(os.urandom(17 * MIB))
     return path
-
-
-def wait_for_parts(page: Page) -> None:
-    """Wait until all parts of `film` except the held one have arrived."""
-    expect(page.get_by_role("region", name="Uploads")).to_contain_text("9.44 MB")
 
 
 def check_stored(client: Client, at: str, film: Path) -> None:
@@ -169,7 +184,7 @@ def test_an_upload_goes_on_when_a_killed_node_is_back(
     open_bucket(page, node, at)
     held = Held(page, 2)
     page.get_by_test_id("files").set_input_files(film)
-    wait_for_parts(page)
+    held.wait_for_others()
     node.kill()
     held.let_go()
     expect(page.get_by_text("Waiting for the node")).to_be_visible()
@@ -188,7 +203,7 @@ def test_an_upload_goes_on_after_the_page_was_left(
     open_bucket(page, node, at)
     held = Held(page, 2)
     page.get_by_test_id("files").set_input_files(film)
-    wait_for_parts(page)
+    held.wait_for_others()
     page.get_by_role("button", name="Pause").click()
     held.let_go()
     expect(page.get_by_role("button", name="Resume")).to_be_visible()
@@ -243,9 +258,9 @@ def test_a_list_is_not_drawn_again_at_each_step_of_an_upload(
     expect(page.get_by_role("button", name="there.txt")).to_be_visible()
     page.route("**/v2/GetBucketInfo*", lambda route: None)  # its response would cause a redraw
     page.evaluate(_COUNT_DATES)
-    Held(page, 2)
+    held = Held(page, 2)
     page.get_by_test_id("files").set_input_files(film)
-    wait_for_parts(page)
+    held.wait_for_others()
     assert page.evaluate("datesWritten") == 0
     page.get_by_role("button", name="Cancel").click()
 
