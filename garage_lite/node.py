@@ -7,6 +7,7 @@ message, and the components started before it are stopped.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
@@ -17,7 +18,7 @@ from garage_lite.config import Config
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
-from garage_lite.core.cluster.layout.feature_gate import FeatureGate
+from garage_lite.core.cluster.layout.feature_gate import TRIAL_FACT, FeatureGate
 from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -100,6 +101,8 @@ class Platform:
     """Converts a time in microseconds to the minute of the day in the local time zone."""
     offset_ms: Callable[[int], int] = offset_ms
     """Returns the local time zone's offset from UTC at the given time, in milliseconds."""
+    update_final: asyncio.Event | None = None
+    """If this version runs on trial, an event that is set once the old one cannot come back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +159,7 @@ async def running_node(
         stop.push_async_callback(features.close)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
+            _connect_trials(features, peers, platform.update_final)
         block_files = await _open_blocks(config, platform, state, layout)
         stop.push_async_callback(block_files.close)
         _connect_space(block_files.space, replica, metadata, features)
@@ -418,6 +422,17 @@ def _connect_space(
     space.metadata_bytes = metadata.stored_bytes
     metadata.reclaim_early_if(lambda: space.is_near_limit)
     space.has_old_peers = lambda: not features.supports(Feature.EARLY_DELETION)
+
+
+def _connect_trials(features: FeatureGate, mesh: Mesh, final: asyncio.Event | None) -> None:
+    def is_on_trial(node: NodeId) -> bool:
+        if node == mesh.key.node:
+            return final is not None and not final.is_set()
+        return mesh.facts_of(node).get(TRIAL_FACT) is True
+
+    features.is_on_trial = is_on_trial
+    if final is not None:
+        mesh.publish_fact(TRIAL_FACT, lambda: not final.is_set())
 
 
 def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:

@@ -6,8 +6,10 @@
     python3 packaging/release.py sign --key release.key dist/garage-lite-0.2.0-amd64
 
 Makes beside each file one named `<file>.update`, which carries it, and `garage-lite.update`, which
-is about all of them: publish that one in a folder with the files themselves. Whoever has the key
-decides what runs on all nodes: keep it off the machines that build and publish.
+is about all of them: publish that one in a folder with the files themselves. A single-file
+program also gets `<file>.no-way-back.update`, for the console of a version with an older data
+format. Whoever has the key decides what runs on all nodes: keep it off the machines that build and
+publish.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ import re
 import shutil
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -57,6 +60,7 @@ def main() -> None:
     from builders import freezing
 
     made = sign_files(arguments.files, arguments.key, freezing.version(), since=arguments.since)
+    made += sign_no_way_back(made[0], arguments.key)
     build.write_checksums(made[0].parent)
     print(*made, sep="\n")
 
@@ -110,6 +114,31 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
         update = file.with_name(f"{file.name}.update")
         with update.open("wb") as stream, file.open("rb") as carried:
             stream.write(signed_header(manifest, key, file.name))
+            shutil.copyfileobj(carried, stream)
+        made.append(update)
+    return made
+
+
+def sign_no_way_back(release: Path, key_file: Path) -> list[Path]:
+    """Write and return the second update file of each single-file program in a signed release.
+
+    `release` is the release's header-only update file. See garage_lite/updates/manifest.py.
+    """
+    from nacl.signing import SigningKey
+
+    from garage_lite.updates.manifest import NO_WAY_BACK, PROGRAM, read_header, signed_header
+
+    key = SigningKey(bytes.fromhex(key_file.read_text().strip()))
+    manifest = read_header(release.read_bytes(), bytes(key.verify_key).hex()).manifest
+    made = []
+    for product in manifest.products:
+        if product.form != PROGRAM or manifest.format == manifest.reads:
+            continue
+        renamed = replace(product, name=product.name + NO_WAY_BACK)
+        confirmed = replace(manifest, format=manifest.reads, products=(renamed,))
+        update = release.with_name(f"{renamed.name}.update")
+        with update.open("wb") as stream, release.with_name(product.name).open("rb") as carried:
+            stream.write(signed_header(confirmed, key, renamed.name))
             shutil.copyfileobj(carried, stream)
         made.append(update)
     return made

@@ -17,6 +17,7 @@ import sys
 from asyncio import selector_events, sslproto
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -61,6 +62,7 @@ from garage_lite.updates.program import (
     installed_as,
     notify_launcher,
 )
+from garage_lite.updates.trial import watching_trial
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
@@ -176,8 +178,15 @@ class ShutdownEvent(asyncio.Event):
             exit_now(self.status)
 
     def restart(self) -> None:
-        """Shut down with the status that makes a new version of the program start."""
-        self.status = START_AGAIN
+        """Shut down with the status that makes a new version of the program start, unless the
+        process is stopping already."""
+        if not self.is_set():
+            self.status = START_AGAIN
+            self.set()
+
+    def stop(self) -> None:
+        """Shut down for good, even if a restart has begun."""
+        self.status = 0
         self.set()
 
 
@@ -186,7 +195,7 @@ def install_signal_handlers() -> ShutdownEvent:
     shutdown = ShutdownEvent()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, shutdown.set)
+        loop.add_signal_handler(number, shutdown.stop)
     if installed_as() is InstallKind.ONE_FILE:
         loop.add_signal_handler(RESTART_SIGNAL, shutdown.restart)
     return shutdown
@@ -213,7 +222,10 @@ async def serving(
     clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
     cluster = _checked_cluster(mesh, endpoints, clocks)
     platform = Platform(files, clock, entropy, pause, cluster, clocks.shared_us)
-    async with running_node(config, key, platform) as node:
+    async with (
+        watching_trial() as update_final,
+        running_node(config, key, replace(platform, update_final=update_final)) as node,
+    ):
         node.storage.blocks.store.files.small_cache = SmallBlockCache(MEMORY_SMALL_BLOCKS)
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))

@@ -17,6 +17,7 @@ decides how to continue.
     install     download, promotion and cleanup of version files
     plan        the update state machine and its record
     launcher    runs a new version on trial and rolls back if it fails
+    trial       tells the new version when its update is final
     program     how this program is installed, and which node runs from it
     package     stages a Debian package for the privileged service
 """

@@ -127,6 +127,7 @@ class _Trial:
         environ: Mapping[str, str],
     ) -> None:
         self.stop_requested = False
+        self._is_serving = self._reload_requested = False
         path = installation.path(version)
         self._status_pipe, writing = os.pipe()
         os.set_inheritable(writing, True)
@@ -148,7 +149,11 @@ class _Trial:
         os.close(writing)
 
     def _forward(self, number: int, _: FrameType | None) -> None:
-        self.stop_requested = True
+        if number != signal.SIGHUP:
+            self.stop_requested = True
+        elif not self._is_serving:  # The child has no handler yet, so SIGHUP would kill it.
+            self._reload_requested = True
+            return
         os.kill(self._process, number)
 
     def check_health(self) -> str:
@@ -159,6 +164,9 @@ class _Trial:
             return f"it did not open its doors within {HEALTHY_SECONDS_MAX:.0f} s"
         if message != HEALTHY:
             return message.decode("utf-8", "replace").strip() or "it ended at its start"
+        self._is_serving = True
+        if self._reload_requested:
+            os.kill(self._process, signal.SIGHUP)
         if self._read_status(STEADY_SECONDS) is not None:
             return "it ended soon after its start"
         return ""

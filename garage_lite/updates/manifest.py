@@ -10,6 +10,10 @@ An update file starts with a header of four lines:
 If the fourth line is empty, the release's files are in the same directory. Only the manifest is
 trusted. The fourth line merely selects one of its files, and a wrong name is detected by the file's
 hash.
+
+The console cannot pass `--no-way-back`, so each program of a release has a second update file whose
+name ends in `.no-way-back.update`. Choosing that file is the confirmation. Its manifest states the
+oldest format that the version can keep during its trial, so that older versions accept it.
 """
 
 from __future__ import annotations
@@ -32,6 +36,8 @@ MANIFEST_NAME: Final = "garage-lite.update"
 PROGRAM: Final = "program"
 """The `form` of a single-file program."""
 PACKAGE: Final = "deb"
+NO_WAY_BACK: Final = ".no-way-back"
+"""Suffix of a program's name in the update file that confirms a change of the data format."""
 _HEADER_LINES: Final = 4
 _VERSION: Final = re.compile(r"(\d+(?:\.\d+)*)(?:\.?(dev|a|b|rc)(\d+))?")
 _PRERELEASE_ORDER: Final = ("dev", "a", "b", "rc", None)
@@ -164,12 +170,12 @@ def select_artifact(
     format.
     """
     manifest = head.manifest
-    _check_versions(manifest, installed, downgrade)
+    _check_versions(manifest, installed, downgrade, head.embedded_name.endswith(NO_WAY_BACK))
     if manifest.format > installed.format and not no_way_back:
         raise UpdateRefused(
             f"Version {manifest.version} writes data that {installed.version} can't read, so there"
-            " is no way back, not even if it fails. Take a snapshot (garage-lite meta snapshot),"
-            " then update with --no-way-back"
+            " is no way back once its trial has succeeded. Make a backup, then update with"
+            f" --no-way-back, or choose the file whose name ends in {NO_WAY_BACK}.update"
         )
     of_this_form = [each for each in manifest.products if each.form == installed.form]
     carried = next((each for each in manifest.products if each.name == head.embedded_name), None)
@@ -185,7 +191,7 @@ def select_artifact(
 
 
 def _check_versions(
-    manifest: ReleaseManifest, installed: InstalledVersion, downgrade: bool
+    manifest: ReleaseManifest, installed: InstalledVersion, downgrade: bool, hides_format: bool
 ) -> None:
     ours, theirs = version_key(installed.version), version_key(manifest.version)
     if theirs == ours:
@@ -195,10 +201,14 @@ def _check_versions(
             f"Version {manifest.version} is older than the installed {installed.version};"
             " --downgrade goes back to it"
         )
-    if manifest.format < installed.format:
+    if theirs < ours and hides_format:
         raise UpdateRefused(
-            f"Version {manifest.version} can't read this node's data, which have format"
-            f" {installed.format}: there is no way back to it"
+            f"This file can't be used to go back. Choose the one without {NO_WAY_BACK} in its name"
+        )
+    if manifest.format < installed.format and not hides_format:
+        raise UpdateRefused(
+            f"Version {manifest.version} can't read this node's data, which {installed.version}"
+            f" stores in format {installed.format}: there is no way back to it"
         )
     if manifest.reads > installed.format or ours < version_key(manifest.since) and theirs > ours:
         raise UpdateRefused(

@@ -41,6 +41,17 @@ class StartupAction(Enum):
     RUN_NEW = "run the new"
 
 
+class TrialState(Enum):
+    """The state of an update, for a new version that runs below a launcher."""
+
+    RUNNING = "running"
+    """The old version can still come back."""
+    ABANDONED = "abandoned"
+    """The launcher took a signal as a request to stop, and will neither promote nor roll back.
+    Launchers of data format 1 do that for SIGHUP too, which does not stop the node."""
+    FINAL = "final"
+
+
 @dataclass(frozen=True, slots=True)
 class UpdateRecord:
     version: str
@@ -76,6 +87,17 @@ def startup_action(record: UpdateRecord | None, version: str) -> StartupAction:
     if record.stage is UpdateStage.WORKS:
         return StartupAction.RUN_NEW
     return StartupAction.TRY if record.tries < TRIES_MAX else StartupAction.GIVE_UP
+
+
+def trial_state(record: UpdateRecord | None, version: str, *, is_promoted: bool) -> TrialState:
+    """Return the state of the update to `version`.
+
+    `is_promoted` says whether that version is at the program's path. Its record is removed only
+    after that is durable.
+    """
+    if record is None or record.version != version:
+        return TrialState.FINAL if is_promoted else TrialState.RUNNING
+    return TrialState.ABANDONED if record.stage is UpdateStage.WAITING else TrialState.RUNNING
 
 
 def encode(record: UpdateRecord) -> bytes:

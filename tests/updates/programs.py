@@ -25,6 +25,7 @@ from urllib.request import urlopen
 
 from nacl.signing import SigningKey
 
+from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
 from garage_lite.updates.manifest import PACKAGE, PROGRAM, Artifact, ReleaseManifest, signed_header
 from garage_lite.updates.program import own_architecture
 from selftest import family, found
@@ -75,17 +76,24 @@ QUICK = {
     )
 }
 """Source changes that shorten the waiting times in tests."""
+HOLD = """\
+        while os.path.exists(sys.executable + "-hold") and self.{}(0.05) is None:
+            pass
+"""
+"""Launcher code that prolongs a trial while `ProgramNode.hold_file` exists."""
 Changes = Mapping[str, Sequence[tuple[str, str]]]
 
 
-def make_program(file: Path, version: str, changes: Changes = QUICK, script: str = SCRIPT) -> Path:
+def make_program(
+    file: Path, version: str, changes: Changes = QUICK, script: str = SCRIPT, tree: Path = ROOT
+) -> Path:
     """Build a program of this version. `changes` maps package files to (old, new) replacements."""
     source = file.with_name(f"{file.name}-source")
     package = source / "garage_lite"
     # The copy includes the bytecode, so that only the changed files are compiled again.
     # Files named *.pyc.* are temporary files of other processes that are writing bytecode.
-    compileall.compile_dir(ROOT / "garage_lite", quiet=2)
-    shutil.copytree(ROOT / "garage_lite", package, ignore=shutil.ignore_patterns("*.pyc.*"))
+    compileall.compile_dir(tree / "garage_lite", quiet=2)
+    shutil.copytree(tree / "garage_lite", package, ignore=shutil.ignore_patterns("*.pyc.*"))
     own = {
         "__init__.py": [('__version__ = "0.1.0"', f'__version__ = "{version}"')],
         "updates/key.py": [('Final = ""', f'Final = "{bytes(KEY.verify_key).hex()}"')],
@@ -108,7 +116,7 @@ def manifest_of(file: Path, version: str) -> ReleaseManifest:
     digest = hashlib.sha256(content).hexdigest()
     form = PACKAGE if file.suffix == ".deb" else PROGRAM
     product = Artifact(file.name, own_architecture(), form, len(content), digest)
-    return ReleaseManifest(version, "2026-12-31", 1, 1, OLD, (product,))
+    return ReleaseManifest(version, "2026-12-31", FORMAT, FORMAT_MIN, OLD, (product,))
 
 
 def make_update(file: Path, version: str, **changes: object) -> Path:
@@ -138,6 +146,10 @@ class ProgramNode(NodeProcess):
     """A node that runs from its own copy of a single-file program."""
 
     program: Path
+
+    @property
+    def hold_file(self) -> Path:
+        return self.program.with_name("garage-lite-hold")
 
     def install(self, program: Path) -> None:
         self.program = self.directory / "garage-lite"

@@ -113,6 +113,16 @@ def test_what_does_not_fit_is_refused(
         select_artifact(UpdateHeader(manifest, carried, 0), installed)
 
 
+def test_the_file_that_confirms_a_new_format_suits_every_older_version() -> None:
+    product = replace(AMD64, name=f"{AMD64.name}.no-way-back")
+    head = UpdateHeader(replace(MANIFEST, products=(product,)), product.name, 0)
+    assert select_artifact(head, HERE) == select_artifact(head, replace(HERE, format=2)) == product
+    with pytest.raises(UpdateRefused, match="can't be used to go back"):
+        select_artifact(head, replace(HERE, version="0.3.0"), downgrade=True)
+    with pytest.raises(UpdateRefused, match="has no file"):  # the name is not a signed one
+        select_artifact(UpdateHeader(MANIFEST, product.name, 0), replace(HERE, format=2))
+
+
 def test_who_asks_for_it_may_go_back_but_never_below_the_data() -> None:
     newer = replace(HERE, version="0.3.0")
     assert select_artifact(UpdateHeader(MANIFEST, "", 0), newer, downgrade=True) == AMD64

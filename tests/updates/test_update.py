@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +11,10 @@ from pathlib import Path
 import pytest
 
 from garage_lite.updates.plan import UpdateStage, decode
+from selftest import family
+from tests.process import READY_SECONDS_MAX
 from tests.updates.programs import (
+    HOLD,
     NEW,
     OLD,
     QUICK,
@@ -35,7 +40,9 @@ HANGING: Changes = {
 def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Provide a folder with all versions and their update files."""
     directory = tmp_path_factory.mktemp("release")
-    make_program(directory / "old", OLD)
+    steady = "        if self._read_status(STEADY_SECONDS)"
+    holding = [*QUICK["updates/launcher.py"], (steady, HOLD.format("_read_status") + steady)]
+    make_program(directory / "old", OLD, {"updates/launcher.py": holding})
     make_update(make_program(directory / "new", NEW), NEW)
     make_update(make_program(directory / "newest", NEWEST), NEWEST)
     make_update(make_program(directory / "broken", NEW, {**QUICK, **BROKEN}), NEW)
@@ -85,6 +92,27 @@ def test_the_old_version_comes_back_where_the_new_one_ends(
     said = node.update(str(release / "broken.update"))
     assert said.status == 1 and "version 0.2.0 does not run: it ended at its start" in said.text
     assert node.running_version() == node.version() == OLD
+    node.stop()
+
+
+@pytest.mark.parametrize("outcome", ["has replaced 0.1.0", "0.1.0 runs again"])
+def test_a_reload_does_not_end_a_trial(node: ProgramNode, release: Path, outcome: str) -> None:
+    node.stop()
+    node.hold_file.touch()
+    assert node.update(str(release / "new.update")).status == 0
+    node.start()
+    assert node.process is not None and node.running_version() == NEW
+    _, launcher, *_, child = family(node.process.pid)
+    os.kill(launcher, signal.SIGHUP)
+    if "again" in outcome:
+        os.kill(child, signal.SIGKILL)
+    node.hold_file.unlink()
+    until = time.monotonic() + READY_SECONDS_MAX
+    while outcome not in node.log.read_text():
+        assert time.monotonic() < until, node.log_tail()
+        time.sleep(0.05)
+    assert node.running_version() == node.version() == (OLD if "again" in outcome else NEW)
+    assert "A signal ended the trial" not in node.log.read_text()
     node.stop()
 
 

@@ -29,11 +29,11 @@ import msgpack
 
 from garage_lite.core.errors import DataDirError, StorageFailed
 
-FORMAT: Final = 1
-"""The format version of everything that a node stores.
+FORMAT: Final = 2
+"""The newest format version of everything that a node stores. Format 2 adds pack files.
 
 Increment it for any change that an older release cannot read. That release reads the manifest first
-and then stops.
+and then stops. A store keeps its format until core/workers/format_upgrade.py raises it.
 """
 FORMAT_MIN: Final = 1
 """The oldest format that this release can read."""
@@ -77,6 +77,8 @@ class LsmManifest:
     before this manifest. Files created later are found by their names."""
     damage: tuple[str, ...] = ()
     sstables: tuple[SSTableEntry, ...] = ()
+    format: int = FORMAT_MIN
+    """The format of the node's data. It never decreases."""
 
 
 def encode_manifest(manifest: LsmManifest) -> bytes:
@@ -86,7 +88,7 @@ def encode_manifest(manifest: LsmManifest) -> bytes:
     ]
     body: bytes = msgpack.packb(
         [
-            FORMAT,
+            manifest.format,
             manifest.store_id,
             manifest.sequence,
             manifest.next_number,
@@ -116,13 +118,14 @@ def decode_manifest(data: bytes) -> LsmManifest:
             f"the metadata were written by a very old version of garage-lite (format {fields[0]},"
             f" this one reads from {FORMAT_MIN}): update in steps"
         )
-    _, store_id, sequence, next_number, damage, sstables = fields
+    format_, store_id, sequence, next_number, damage, sstables = fields
     return LsmManifest(
         store_id,
         sequence,
         next_number,
         tuple(damage),
         tuple([_sstable_entry(fields) for fields in sstables]),
+        format_,
     )
 
 

@@ -5,8 +5,9 @@ supports every feature up to its level. A hello without a level, as releases bef
 means level 0. The cluster's level is the lowest level of its nodes.
 
 To add a feature, give it the next level in `Feature`, and call `FeatureGate.supports` or
-`FeatureGate.require` (core/cluster/layout/feature_gate.py) before a node starts to use it. Never
-change or reuse a level that has been released.
+`FeatureGate.require` (core/cluster/layout/feature_gate.py) before a node starts to use it. If it
+stores something that older versions cannot read, call `FeatureGate.may_store`. Never change or
+reuse a level that has been released.
 """
 
 from __future__ import annotations

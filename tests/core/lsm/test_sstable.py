@@ -14,6 +14,7 @@ from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.lsm.bloom import MASKS, fill, key_hash, probe, word_count
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.manifest import (
+    FORMAT,
     LsmManifest,
     SSTableEntry,
     decode_manifest,
@@ -122,10 +123,8 @@ def test_a_manifest_comes_back_and_no_damaged_one_does() -> None:
         decode_manifest(data + b"x")
 
 
-def test_a_newer_manifest_is_refused_in_plain_words(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("garage_lite.core.lsm.manifest.FORMAT", 2)
-    data = encode_manifest(replace(MANIFEST, sequence=1))
-    monkeypatch.undo()
+def test_a_newer_manifest_is_refused_in_plain_words() -> None:
+    data = encode_manifest(replace(MANIFEST, format=FORMAT + 1))
     with pytest.raises(DataDirError, match="newer version of garage-lite"):
         decode_manifest(data)
 

@@ -10,6 +10,9 @@ only way to repair a cluster. Callers must therefore ask each time, and must not
 answer. The gate only stops new uses of a feature. It does not protect what is already stored, and
 it learns of a downgrade only when the downgraded node connects to this one.
 
+A node whose update is not final may go back to its old version by itself. It publishes that as a
+fact, and features that store something new wait until no node does (`may_store`).
+
     "feature levels" = [1, [node, level], ...]      in the node's local state
 """
 
@@ -17,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -37,6 +41,7 @@ from garage_lite.core.wire.peer_book import PEERS_MAX
 log = logging.getLogger("garage_lite.core.cluster.features")
 
 STATE_NAME: Final = "feature levels"
+TRIAL_FACT: Final = "update_trial"
 TAG: Final = 1
 RETRY_SECONDS: Final = 10.0
 """Delay before the levels are saved again after a failure."""
@@ -58,12 +63,19 @@ class FeatureGate:
         self._closed = False
         self.level = cluster_level(layout.history.nodes(), self._known)
         """The cluster's feature level."""
+        self.is_on_trial: Callable[[NodeId], bool] = lambda _: False
+        """Returns whether a node's update is not final yet."""
         layout.on_change(self._update_level)
         peers.on_connected(self._record)
 
     def supports(self, feature: Feature) -> bool:
         """Return whether every node supports the feature. This is cheap enough for any request."""
         return self.level >= feature.level
+
+    def may_store(self, feature: Feature) -> bool:
+        """Return whether every node supports the feature, and none can lose it by a rollback."""
+        nodes = {self._layout.node, *self._layout.history.nodes()}
+        return self.supports(feature) and not any(map(self.is_on_trial, nodes))
 
     def require(self, feature: Feature) -> None:
         """Raise NotAllowedHere, naming the nodes to upgrade, unless every node supports the

@@ -35,6 +35,7 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, torn_at
 from garage_lite.core.lsm.manifest import (
+    FORMAT,
     LsmManifest,
     SSTableEntry,
     correct_bit_flip,
@@ -238,6 +239,9 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
     SSTables do not record their age. Compaction merges older SSTables into larger ones, so larger
     ones are assumed to be older. Among those of similar size, a lower number is assumed to be
     older. Every WAL record is at least as new as any SSTable.
+
+    The data format is unknown too. The newest is assumed, so that no older version opens data that
+    it cannot read.
     """
     entries = []
     for name in names:
@@ -254,7 +258,7 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
                 SSTableEntry(number, number, tier, footer.rows, size, footer.first, footer.last)
             )
     entries.sort(key=lambda entry: (entry.tier, -entry.number))
-    return LsmManifest(new_id, sstables=tuple(entries))
+    return LsmManifest(new_id, sstables=tuple(entries), format=FORMAT)
 
 
 def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:

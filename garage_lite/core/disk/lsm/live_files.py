@@ -106,6 +106,19 @@ class LiveFiles:
             await loop.run_in_executor(self._pool, self._write, manifest, then)
             self._publish(replace(self.manifest, damage=()))
 
+    async def set_format(self, format_: int) -> None:
+        """Write a manifest with this data format, which all later manifests keep.
+
+        Raises OSError. Both manifests list the same files, so the store remains usable.
+        """
+        async with self.lock:
+            loop = asyncio.get_running_loop()
+            manifest = replace(self.manifest, format=format_, next_number=next(self.numbers))
+            await loop.run_in_executor(
+                self._pool, write_manifest, self.files, self.directory, manifest
+            )
+            self._publish(replace(self.manifest, format=format_))
+
     async def disk_usage(self) -> tuple[int, int]:
         """Return the size of all files in the store's directory, and of its WAL files among them.
 

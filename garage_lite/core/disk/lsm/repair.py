@@ -90,6 +90,7 @@ def _repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]], flushed: 
         next(numbers),
         tuple(dict.fromkeys(damage)),
         tuple(sstables),
+        found.manifest.format,
     )
     bad = [numbered_path("", SSTABLE_PREFIX, number)[1:] for number in found.gaps]
     bad = [name for name in (*bad, *found.damaged_logs) if files.exists(f"{directory}/{name}")]

@@ -43,7 +43,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.lsm.cache import ByteCache
-from garage_lite.core.lsm.manifest import Range
+from garage_lite.core.lsm.manifest import FORMAT, Range
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
 from garage_lite.core.lsm.merge import in_ranges, live_rows, merge
 from garage_lite.core.lsm.overlay import Overlay
@@ -540,6 +540,23 @@ class MetadataStore:
         except OSError as error:
             self._stop_writing(f"the metadata can't be written: {error}")
             raise StorageFailed(self._failed) from error
+
+    @property
+    def format(self) -> int:
+        """The data format that the durable manifest records."""
+        return self._live_files.manifest.format
+
+    async def raise_format(self) -> None:
+        """Durably record the newest data format. Older versions refuse the store from then on.
+
+        Raises Unavailable or StorageFailed, after which the call may be repeated.
+        """
+        if self._closed or self._failed:
+            raise Unavailable(self._failed or "the metadata store is closed")
+        try:
+            await self._live_files.set_format(FORMAT)
+        except OSError as error:
+            raise StorageFailed(f"the metadata manifest can't be written: {error}") from error
 
     async def snapshot(self, name: str, parent: str | None = None) -> str:
         """Create the snapshot `name` of everything that is durable now, and return its directory.

@@ -276,7 +276,7 @@ class Uploads:
     async def complete(self, request: CompleteRequest) -> CompleteResult:
         """Complete an upload. See `complete.complete`."""
         features = self._features
-        by_etag = features is not None and features.supports(Feature.PART_LISTS_BY_ETAG)
+        by_etag = features is not None and features.may_store(Feature.PART_LISTS_BY_ETAG)
         return await complete(self._storage, request, lists_by_etag=by_etag)
 
     async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:

@@ -117,6 +117,15 @@ async def test_a_feature_is_refused_until_every_node_has_reported_its_level(w: W
     assert w.gate.level == FEATURE_LEVEL
 
 
+async def test_nothing_new_is_stored_while_a_node_can_roll_back(w: World) -> None:
+    await w.apply({w.a: STORAGE, w.b: STORAGE})
+    await w.connect(w.b)
+    for on_trial in (w.a, w.b, w.c):
+        w.gate.is_on_trial = on_trial.id.__eq__
+        assert w.gate.supports(FEATURE)
+        assert w.gate.may_store(FEATURE) is (on_trial is w.c), "only the layout's nodes count"
+
+
 @pytest.mark.parametrize("peer_dials", [False, True])
 async def test_an_upgrade_raises_the_level_and_a_rollback_lowers_it(
     w: World, peer_dials: bool
