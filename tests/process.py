@@ -161,8 +161,11 @@ class NodeProcess:
     def _command(self) -> list[str]:
         return [*PROGRAM, "-c", str(self.config)]
 
+    def _connection(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection("127.0.0.1", self.s3_port, timeout=5)
+
     def _answers(self) -> bool:
-        connection = http.client.HTTPConnection("127.0.0.1", self.s3_port, timeout=5)
+        connection = self._connection()
         with contextlib.closing(connection):
             try:
                 connection.request("GET", "/")

@@ -10,6 +10,7 @@ import datetime
 import hashlib
 import hmac
 import http.client
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -78,9 +79,16 @@ class Client:
     A call raises OSError or HTTPException if the connection breaks. The next call reconnects.
     """
 
-    def __init__(self, endpoint: str, signer: Signer, timeout: float = 60) -> None:
+    def __init__(
+        self, endpoint: str, signer: Signer, timeout: float = 60, tls: ssl.SSLContext | None = None
+    ) -> None:
         self.signer = signer
-        self.connection = http.client.HTTPConnection(urlsplit(endpoint).netloc, timeout=timeout)
+        host = urlsplit(endpoint).netloc
+        self.connection = (
+            http.client.HTTPConnection(host, timeout=timeout)
+            if tls is None
+            else http.client.HTTPSConnection(host, timeout=timeout, context=tls)
+        )
 
     def call(
         self,

@@ -5,6 +5,7 @@
                                                             any server on this machine; its key is
                                                             read from AWS_ACCESS_KEY_ID and so on
     python -m tests.bench.s3 --phases put200k --sync-delay-ms 15        as on an SD card
+    python -m tests.bench.s3 --phases put_big,get_big,chunked --tls     over HTTPS
     TESTED_PROGRAM=dist/garage-lite-0.1.0-amd64 python -m tests.bench.s3        the frozen program
 
 Syncs are counted for the temporary node if `cc` is installed. Flushes are those of all disks, so
@@ -20,10 +21,12 @@ import argparse
 import base64
 import contextlib
 import hashlib
+import http.client
 import os
 import random
 import re
 import shutil
+import ssl
 import tempfile
 import time
 import zlib
@@ -36,11 +39,13 @@ from urllib.parse import quote, urlsplit
 
 import anycrc
 
+from tests.bench import chunked
 from tests.bench.report import Processes, Report
 from tests.bench.syncs import SyncProbe, disk_counts
 from tests.bench.wire import Answer, Request, drive, request
 from tests.process import REGION, NodeProcess
 from tests.sigv4 import UNSIGNED, Client, Signer
+from tests.web.certificates import make_certificate
 
 MIB = 2**20
 SMALL_REQUESTS = {1: 2_000, 16: 8_000, 64: 16_000}
@@ -60,15 +65,23 @@ CHECKSUMS: dict[str, Callable[[bytes], bytes]] = {
 }
 
 
+def unverified_context() -> ssl.SSLContext:
+    """Return a client context that accepts the self-signed certificate of a loopback server."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 class Bench:
     """A benchmark client for one endpoint and bucket, with its report."""
 
     def __init__(self, endpoint: str, signer: Signer, bucket: str, report: Report) -> None:
         parts = urlsplit(endpoint)
         assert parts.hostname in ("127.0.0.1", "localhost", "::1"), "loopback only"
-        self.address = (parts.hostname, parts.port or 80)
+        self.tls = unverified_context() if parts.scheme == "https" else None
+        self.address = (parts.hostname, parts.port or (443 if self.tls else 80))
         self.signer, self.bucket, self.report = signer, bucket, report
-        self.client = Client(endpoint, signer)
+        self.client = Client(endpoint, signer, tls=self.tls)
         self.random = random.Random()
         """Unseeded, because a running server may still have the blocks of an earlier run."""
         self.round = 0
@@ -102,7 +115,7 @@ class Bench:
     def drive(self, name: str, connections: int, requests: list[Request]) -> list[Answer]:
         """Send the requests as one phase. Payload bytes are counted only for large bodies."""
         with self.report.phase(name) as result:
-            answers = drive(self.address, connections, requests)
+            answers = drive(self.address, connections, requests, self.tls)
             result.requests = len(answers)
             result.latencies = [answer.seconds for answer in answers]
             moved = sum(answer.body_bytes for answer in answers)
@@ -132,7 +145,7 @@ def overwrite1k(bench: Bench, options: argparse.Namespace) -> None:
     counts = small_requests(options)
     for keys, connections in ((min(OVERWRITTEN_KEYS, counts[16]), 16), (1, 1)):
         names = [f"overwritten/{keys}/{n:06}" for n in range(keys)]
-        drive(bench.address, connections, [bench.make_put(key, 1024) for key in names])
+        drive(bench.address, connections, [bench.make_put(key, 1024) for key in names], bench.tls)
         requests = [bench.make_put(names[n % keys], 1024) for n in range(counts[connections])]
         bench.drive(f"overwrite {keys} x{connections}", connections, requests)
 
@@ -168,6 +181,15 @@ def put_big(bench: Bench, options: argparse.Namespace) -> None:
             body = bench.content(options.big_mib * MIB)
             payload = hashlib.sha256(body).hexdigest() if signed else UNSIGNED
             sent = bench.make("PUT", f"big/{label}", body, payload=payload)
+            bench.drive(f"put {options.big_mib} MiB {label}", 1, [sent])
+
+
+def put_chunked(bench: Bench, options: argparse.Namespace) -> None:
+    """Upload in the aws-chunked encoding, with the framing of several real clients."""
+    for label, framing in chunked.FRAMINGS.items():
+        for _ in range(options.turns):
+            content = bench.content(options.big_mib * MIB)
+            sent = chunked.put(bench.signer, f"/{bench.bucket}/big/{label}", content, framing)
             bench.drive(f"put {options.big_mib} MiB {label}", 1, [sent])
 
 
@@ -264,6 +286,7 @@ PHASES: dict[str, Callable[[Bench, argparse.Namespace], None]] = {
     "get200k": partial(get_one_block, 200),
     "put_big": put_big,
     "get_big": get_big,
+    "chunked": put_chunked,
     "multipart": multipart,
     "checksums": checksums,
     "uploads": uploads,
@@ -271,10 +294,31 @@ PHASES: dict[str, Callable[[Bench, argparse.Namespace], None]] = {
 }
 
 
+class TlsNode(NodeProcess):
+    """A node whose S3 listener serves TLS with a self-signed certificate."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        certificate, key = make_certificate(directory, "s3")
+        table = f'[s3_api]\ntls_certificate = "{certificate}"\ntls_key = "{key}"'
+        self.config.write_text(self.config.read_text().replace("[s3_api]", table))
+
+    @property
+    def endpoint(self) -> str:
+        return f"https://127.0.0.1:{self.s3_port}"
+
+    def _connection(self) -> http.client.HTTPConnection:
+        return http.client.HTTPSConnection(
+            "127.0.0.1", self.s3_port, timeout=5, context=unverified_context()
+        )
+
+
 @contextlib.contextmanager
-def own_node(directory: Path, environment: Mapping[str, str]) -> Iterator[tuple[str, int, Signer]]:
+def own_node(
+    directory: Path, environment: Mapping[str, str], tls: bool = False
+) -> Iterator[tuple[str, int, Signer]]:
     """Start a node; yield its endpoint, its pid, and a signer whose key may create buckets."""
-    node = NodeProcess(directory)
+    node = TlsNode(directory) if tls else NodeProcess(directory)
     with patch.dict(os.environ, environment):
         node.start()
     try:
@@ -302,7 +346,10 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--json", type=Path)
     parser.add_argument("--requests", type=int, help="of each load of up to 200 KiB")
     parser.add_argument("--sync-delay-ms", type=float, default=0, help="simulate a slow disk")
+    parser.add_argument("--tls", action="store_true", help="let its own node serve HTTPS")
     options = parser.parse_args()
+    if options.tls and options.endpoint:
+        parser.error("--tls does not work with --endpoint; give an https:// endpoint instead")
     if unknown := sorted(set(options.phases.split(",")) - set(PHASES)):
         parser.error(f"unknown phases: {', '.join(unknown)}")
     if options.requests is not None and options.requests < 1:
@@ -324,7 +371,9 @@ def main() -> None:
             if shutil.which("cc"):
                 probe = SyncProbe(directory, options.sync_delay_ms)
                 environment, sync_counts = probe.environment, probe.counts
-            endpoint, pid, signer = stack.enter_context(own_node(directory, environment))
+            endpoint, pid, signer = stack.enter_context(
+                own_node(directory, environment, options.tls)
+            )
             pids = [pid]
         else:
             endpoint, pids = options.endpoint.rstrip("/"), options.pid or []

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import selectors
 import socket
+import ssl
 import time
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -49,9 +50,11 @@ def request(method: str, target: str, headers: dict[str, str], body: bytes = b""
 class _Connection:
     """A socket that sends requests one at a time."""
 
-    def __init__(self, address: tuple[str, int]) -> None:
+    def __init__(self, address: tuple[str, int], tls: ssl.SSLContext | None) -> None:
         self.socket = socket.create_connection(address)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=address[0])
         self.socket.setblocking(False)
         self.current: Request | None = None
         self.unsent: list[memoryview] = []
@@ -74,7 +77,7 @@ class _Connection:
         while self.unsent:
             try:
                 sent = self.socket.send(self.unsent[0][:SEND_BYTES])
-            except BlockingIOError:
+            except (BlockingIOError, ssl.SSLWantWriteError):
                 return False
             rest = self.unsent[0][sent:]
             self.unsent[:1] = [rest] if rest else []
@@ -82,7 +85,10 @@ class _Connection:
 
     def receive(self, buffer: memoryview) -> Answer | None:
         """Read the available bytes. Return the response once it is complete."""
-        count = self.socket.recv_into(buffer)
+        try:
+            count = self.socket.recv_into(buffer)
+        except ssl.SSLWantReadError:
+            return None
         if count == 0:
             raise BadAnswer(f"connection closed: {self.current and self.current.head[:80]!r}")
         if self.missing is None:
@@ -110,7 +116,12 @@ class _Connection:
         )
 
 
-def drive(address: tuple[str, int], connections: int, requests: Iterable[Request]) -> list[Answer]:
+def drive(
+    address: tuple[str, int],
+    connections: int,
+    requests: Iterable[Request],
+    tls: ssl.SSLContext | None = None,
+) -> list[Answer]:
     """Send all requests over `connections` keep-alive connections. Raises BadAnswer, OSError."""
     waiting: Iterator[Request] = iter(requests)
     buffer = memoryview(bytearray(RECEIVE_BYTES))
@@ -129,7 +140,7 @@ def drive(address: tuple[str, int], connections: int, requests: Iterable[Request
 
         try:
             for _ in range(connections):
-                opened.append(_Connection(address))
+                opened.append(_Connection(address, tls))
                 selector.register(opened[-1].socket, selectors.EVENT_READ, opened[-1])
             busy = sum(begin_next(connection) for connection in opened)
             while busy:
