@@ -71,7 +71,7 @@ log = logging.getLogger("garage_lite.server")
 
 RECEIVE_BYTES: Final = 64 * KIB
 TLS_RECEIVE_BYTES: Final = 32 * KIB
-"""Two TLS records. Every connection holds a buffer of this size for its lifetime."""
+"""Two TLS records. Every new connection gets a buffer of this size."""
 HEAP_SECONDS: Final = 5.0
 COLLECT_SECONDS: Final = 60.0
 STOP_SECONDS_MAX: Final = 9.5

@@ -34,6 +34,9 @@ WAITING_REQUESTS_MAX: Final = 2
 BODY_RECEIVE_BYTES_MAX: Final = MIB
 """Maximum bytes read from one request body per receive."""
 BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
+CHUNKED_RECEIVE_BYTES_MAX: Final = 256 * KIB
+"""The maximum for a body of unknown length. The parser copies the rest of a receive whenever it
+pauses between two chunks."""
 _SHRINK_FACTOR: Final = 2
 """Receives shrink below asyncio's default size once their total would exceed this multiple of
 `RECEIVE_TOGETHER_BYTES`."""
@@ -171,13 +174,22 @@ class HttpConnection(StrictConnection):
         upload.
         """
         transport: Any = self.transport
-        if transport is not None:
-            # Do not read far past the body: that data is parsed before it can be rejected.
-            most = max(_default_receive_size(), min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX))
-            least = min(
-                _default_receive_size(), max(_SHRINK_FACTOR * self._share, BODY_RECEIVE_BYTES_MIN)
-            )
-            transport.max_size = max(least, min(self._share, most))
+        if transport is None:
+            return
+        # Do not read far past the body: that data is parsed before it can be rejected.
+        expected = min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX)
+        if not self._body_bytes and not self._body.is_eof():
+            expected = min(self._body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
+        share, default = self._share, _default_receive_size()
+        tls = getattr(transport, "_ssl_protocol", None)
+        if tls is None:
+            least = min(default, max(_SHRINK_FACTOR * share, BODY_RECEIVE_BYTES_MIN))
+            transport.max_size = max(least, min(share, max(default, expected)))
+        else:
+            # asyncio copies the received bytes out at once, so all connections can use one buffer.
+            # If these private names change, the connection keeps its own buffer.
+            tls._ssl_buffer = shared = self._server.tls_buffer
+            tls._ssl_buffer_view = shared[: max(tls.max_size, min(share, expected))]
 
     @property
     def _share(self) -> int:

@@ -13,6 +13,7 @@ import logging
 import resource
 from collections import Counter
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, Final, cast
 
 from aiohttp import StreamReader, web
@@ -29,6 +30,12 @@ HEADER_SECONDS_MAX: Final = 20
 """Deadline from the first byte of a request to the end of its headers."""
 WRITE_BUFFER_BYTES: Final = 16 * KIB
 """Writing a response pauses above this size. The kernel's socket buffer keeps the link busy."""
+TLS_BUFFER_BYTES: Final = 256 * KIB
+"""Maximum bytes per receive on a TLS connection. OpenSSL's input buffer grows to the largest
+receive, and does not shrink while the connection is open."""
+TLS_UNREAD_BYTES_MAX: Final = 16 * KIB
+"""While a body is not being read, the socket is paused above this many undecrypted bytes. asyncio's
+default is 256 KiB for each connection."""
 STALLED_SECONDS: Final = 5.0
 _FILE_LIMIT_DIVISOR: Final = 8
 """A port may use this fraction (1/n) of the open file limit, which leaves enough for storage."""
@@ -54,6 +61,11 @@ class BoundedServer(web.Server):
     def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
         """Return the response to a request that aiohttp rejects, or None for aiohttp's own."""
         return None
+
+    @cached_property
+    def tls_buffer(self) -> memoryview:
+        """A receive buffer that all TLS connections may share."""
+        return memoryview(bytearray(TLS_BUFFER_BYTES))
 
     def tls_protocol(self, certificate: Certificate) -> asyncio.BaseProtocol:
         """Return the protocol for a new TLS connection, which counts during its handshake too."""
@@ -224,6 +236,7 @@ class _TlsHandshake(asyncio.Protocol):
         if secured is None or raw.is_closing():
             self._server.leave(self._connection)
             return
+        cast(Any, secured).set_read_buffer_limits(TLS_UNREAD_BYTES_MAX)
         secured.set_protocol(self._connection)
         self._connection.connection_made(secured)
         if self._received:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import shutil
 import ssl
 import subprocess
+from asyncio import sslproto
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,12 +17,14 @@ import pytest
 from botocore.config import Config
 
 from garage_lite.core.errors import ConfigError
-from garage_lite.web.http import tls
+from garage_lite.server.main import TLS_RECEIVE_BYTES
+from garage_lite.web.http import internals, tls
+from garage_lite.web.http.limits import TLS_BUFFER_BYTES
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
-from tests.web.world import S3World
+from tests.web.world import S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")
 
@@ -108,6 +112,40 @@ async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
         )
         assert done.stdout == "403 0", done.stderr
         await door.stop(1)
+
+
+async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
+    tmp_path: Path, pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sslproto.SSLProtocol, "max_size", TLS_RECEIVE_BYTES)
+    sizes, updated = [], sslproto.SSLProtocol.buffer_updated
+
+    def recording(self: Any, count: int) -> None:
+        sizes.append(count)
+        updated(self, count)
+
+    monkeypatch.setattr(sslproto.SSLProtocol, "buffer_updated", recording)
+    context = ssl.create_default_context(cafile=pair[0])
+
+    async def upload(number: int) -> tuple[str, bytes]:
+        path, body = f"/bucket/{number}", random.Random(number).randbytes(2_000_000)
+        headers = w.signer().sign("PUT", path) | {"Content-Length": str(len(body))}
+        reader, writer = await asyncio.open_connection("127.0.0.1", listener.ports[0], ssl=context)
+        writer.write(request_bytes("PUT", path, headers, body))
+        assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"
+        writer.transport.abort()
+        return path, body
+
+    async with S3World(tmp_path) as w:
+        assert (await w.call("PUT", "/bucket")).status == 200
+        listener = await served(w, opened(pair))
+        try:
+            for path, body in await asyncio.gather(*map(upload, range(4))):
+                assert (await w.call("GET", path)).body == body
+        finally:
+            await listener.stop(0)
+    assert max(sizes) <= TLS_BUFFER_BYTES
+    assert (max(sizes) > TLS_RECEIVE_BYTES) == internals.are_usable()
 
 
 async def test_plain_http_is_not_answered(tmp_path: Path, pair: Pair) -> None:
