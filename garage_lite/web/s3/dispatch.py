@@ -15,7 +15,8 @@ from garage_lite.web.s3.auth.permissions import check_owner, check_permission
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
 from garage_lite.web.s3.auth.sigv4 import Verifier
-from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder, ChunkedVariant, SeedSignature
+from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder, ChunkedVariant
+from garage_lite.web.s3.body.chunk_signatures import SeedSignature
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers import (

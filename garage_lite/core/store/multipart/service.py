@@ -242,9 +242,8 @@ class Uploads:
         algorithm = upload.checksum_algorithm
         body, checksum = request.body, None
         digests = {algorithm} if algorithm else set()
-        if not isinstance(body, SharedRange):
-            digests |= body.digests
-        async with self._storage.data_writer(bucket, data, digests, cipher) as writer:
+        wanted = digests if isinstance(body, SharedRange) else body.digests | digests
+        async with self._storage.data_writer(bucket, data, wanted, cipher) as writer:
             if isinstance(body, SharedRange):
                 results = await body.fill(writer, digests)
                 await open_check

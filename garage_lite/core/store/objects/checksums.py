@@ -43,10 +43,17 @@ _MODELS: Final[Mapping[str, Any]] = {
 }
 
 
-class RunningDigest(Protocol):
+class ByteSink(Protocol):
     def update(self, data: Buffer, /) -> None: ...
 
+
+class RunningDigest(ByteSink, Protocol):
     def digest(self) -> bytes: ...
+
+
+DigestSpec = str | ByteSink
+"""The name of an algorithm, or the caller's own check of the stream. The latter is given all bytes
+once and in order, on any thread, and does not appear in the results."""
 
 
 class _Crc:
@@ -95,44 +102,53 @@ def new_digest(name: str) -> RunningDigest:
 class MultiDigest:
     """Several running digests of one stream, updated in order. Not thread-safe."""
 
-    __slots__ = ("_running", "size")
+    __slots__ = ("_named", "_running", "size")
 
-    def __init__(self, names: Iterable[str]) -> None:
-        self._running = {name: new_digest(name) for name in names}
+    def __init__(self, specs: Iterable[DigestSpec]) -> None:
+        self._named: dict[str, RunningDigest] = {}
+        self._running: list[ByteSink] = []
+        for spec in set(specs):
+            if isinstance(spec, str):
+                self._named[spec] = digest = new_digest(spec)
+                self._running.append(digest)
+            else:
+                self._running.append(spec)
         self.size = 0
         """Number of bytes processed."""
 
     def update(self, parts: Iterable[Buffer]) -> None:
         """Process the next bytes. Each part passes through all digests while it is in the CPU
         cache."""
-        running = list(self._running.values())
         for part in parts:
             self.size += len(part)
-            for digest in running:
+            for digest in self._running:
                 digest.update(part)
 
     def split_update(self, parts: Sequence[Buffer]) -> list[Callable[[], None]]:
         """Return the work of `update` as one job per digest. The jobs may run on different threads,
         and must all finish before the next call of any method."""
         self.size += sum(map(len, parts))
-        return [partial(_update, digest, parts) for digest in self._running.values()]
+        return [partial(_update, digest, parts) for digest in self._running]
 
     def results(self) -> dict[str, bytes]:
-        return {name: digest.digest() for name, digest in self._running.items()}
+        return {name: digest.digest() for name, digest in self._named.items()}
 
 
-def _update(digest: RunningDigest, parts: Sequence[Buffer]) -> None:
+def _update(digest: ByteSink, parts: Sequence[Buffer]) -> None:
     for part in parts:
         digest.update(part)
 
 
-def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:
+def digests_of(content: bytes, specs: Iterable[DigestSpec]) -> dict[str, bytes]:
     """Return the MD5 and the named digests of content that is entirely in memory."""
     results = {MD5: hashlib.md5(content, usedforsecurity=False).digest()}
-    for name in names:
-        digest = new_digest(name)
-        digest.update(content)
-        results[name] = digest.digest()
+    for spec in specs:
+        if isinstance(spec, str):
+            digest = new_digest(spec)
+            digest.update(content)
+            results[spec] = digest.digest()
+        else:
+            spec.update(content)
     return results
 
 

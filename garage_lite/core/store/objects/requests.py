@@ -19,6 +19,7 @@ from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import NoSuchKey, PreconditionFailed
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.sse_c import CustomerKey
 
 ANY = "*"
@@ -123,12 +124,12 @@ class Body(Protocol):
         ...
 
     @property
-    def digests(self) -> frozenset[str]:
-        """Digests to compute in addition to MD5, as keys of `checksums.DIGEST_BYTES`."""
+    def digests(self) -> frozenset[DigestSpec]:
+        """Digests to compute in addition to MD5. Each must see the whole content exactly once."""
         ...
 
     async def read(self) -> bytes:
-        """Return the next chunk, normally at most 256 KiB, or empty bytes at the end.
+        """Return the next chunk, normally at most 1 MiB, or empty bytes at the end.
 
         Raises BadContent or AccessDenied if the body differs from what was declared or signed.
         """

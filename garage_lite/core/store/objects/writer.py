@@ -57,7 +57,7 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
-from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.core.store.objects.hashing import PlainBlock, hash_batch
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
@@ -115,7 +115,7 @@ class Storage:
         self,
         bucket: BucketId,
         data: DataId,
-        digests: Iterable[str] = (),
+        digests: Iterable[DigestSpec] = (),
         cipher: SseCipher | None = None,
     ) -> DataWriter:
         """Return a writer for `data` that computes the MD5 and `digests` of the plaintext."""

@@ -1,12 +1,12 @@
-"""Decoder for the aws-chunked content encoding, which verifies every chunk signature. No I/O.
+"""Decoder for the aws-chunked content encoding. No I/O.
 
     chunk   = hex-size [";chunk-signature=" 64hex] CRLF content CRLF
     end     = "0" [";chunk-signature=" 64hex] CRLF *trailer CRLF
     trailer = name ":" value CRLF
 
-Three variants are supported: signed, signed with trailers, and unsigned with trailers. In the
-signed variants, each chunk's signature is chained to the previous one, and the first to the
-request's signature. The line length and the number of tiny chunks are limited.
+Three variants are supported: signed, signed with trailers, and unsigned with trailers. The
+signatures are verified in chunk_signatures.py. The line length and the number of tiny chunks are
+limited.
 
 See "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks",
 Amazon S3 API Reference.
@@ -14,18 +14,15 @@ Amazon S3 API Reference.
 
 from __future__ import annotations
 
-import hmac
 import re
-from dataclasses import dataclass
 from enum import Enum
-from hashlib import sha256
 from typing import Final
 
 from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.ports import Buffer
+from garage_lite.web.s3.body.chunk_signatures import ChunkSignatures, SeedSignature
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.signature import SigningKey
 
-_EMPTY_HASH: Final = sha256(b"").hexdigest()
 LINE_BYTES_MAX: Final = 512
 TRAILERS_MAX: Final = 8
 FREE_CHUNKS: Final = 1024
@@ -44,16 +41,6 @@ class ChunkedVariant(Enum):
     UNSIGNED_TRAILER = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
 
 
-@dataclass(frozen=True, slots=True)
-class SeedSignature:
-    """The request's own signature, which starts the chain of chunk signatures."""
-
-    signing_key: SigningKey
-    timestamp: str
-    scope: str
-    signature: str
-
-
 class _State(Enum):
     SIZE = "size"
     CONTENT = "content"
@@ -66,8 +53,8 @@ class ChunkedDecoder:
     """An incremental decoder. Pass the body to `feed` as it arrives, and call `finish` at the end.
 
     The content must be exactly `decoded_length` (x-amz-decoded-content-length) bytes long. Content
-    is returned before its chunk's signature is verified, so nothing may become visible before
-    `finish` has returned.
+    is returned before its chunk's signature is verified. The caller must pass all of it to
+    `signatures.update`, and nothing may become visible before `signatures.finish` has returned.
 
     Raises IncompleteBody, SignatureDoesNotMatch, InvalidChunkSizeError or MalformedTrailerError.
     """
@@ -80,26 +67,26 @@ class ChunkedDecoder:
         self.trailers: dict[str, str] = {}
         self._form = form
         self._length = decoded_length
-        self._seed = seed
-        self._signature = seed.signature if seed else ""
+        self.signatures = ChunkSignatures(seed) if seed else None
         self._state = _State.SIZE
         self._tail = b""
         self._received = 0
         self._chunks = 0
         self._left = 0
-        self._hash = sha256()
-        self._claimed = ""
         self._signed_trailers: list[str] = []
 
-    def feed(self, data: bytes) -> list[bytes]:
-        """Decode `data` and return the pieces of content in it."""
-        pieces: list[bytes] = []
+    def feed(self, data: bytes) -> bytes:
+        """Decode `data` and return the content in it, which may be empty."""
+        if len(data) < self._left:
+            self._take(data)
+            return data
+        pieces: list[memoryview] = []
         if self._tail:
             data, self._tail = self._tail + data, b""
-        position, end = 0, len(data)
+        view, position, end = memoryview(data), 0, len(data)
         while position < end:
             if self._state is _State.CONTENT:
-                piece = data[position : position + self._left]
+                piece = view[position : position + self._left]
                 position += len(piece)
                 self._take(piece)
                 pieces.append(piece)
@@ -114,7 +101,7 @@ class ChunkedDecoder:
                 break
             self._line(data[position:line_end])
             position = line_end + 2
-        return pieces
+        return b"".join(pieces)
 
     def finish(self) -> None:
         """Raise IncompleteBody unless the body is complete."""
@@ -124,10 +111,10 @@ class ChunkedDecoder:
                 f" {self._received} of {self._length} bytes arrived."
             )
 
-    def _take(self, piece: bytes) -> None:
+    def _take(self, piece: Buffer) -> None:
         self._left -= len(piece)
-        if self._seed:
-            self._hash.update(piece)
+        if self.signatures:
+            self.signatures.decoded(piece)
         if self._left == 0:
             self._state = _State.CONTENT_END
 
@@ -137,7 +124,6 @@ class ChunkedDecoder:
         elif self._state is _State.CONTENT_END:
             if line:
                 raise S3Error("IncompleteBody", "A chunk is longer than its header says.")
-            self._check_chunk()
             self._state = _State.SIZE
         elif line:
             self._trailer(line)
@@ -147,9 +133,8 @@ class ChunkedDecoder:
 
     def _begin_chunk(self, line: bytes) -> None:
         found = _CHUNK_LINE(line)
-        if found is None or (found[2] is None) != (self._seed is None):
+        if found is None or (found[2] is None) != (self.signatures is None):
             raise S3Error("IncompleteBody", "A chunk's header can't be read.")
-        self._claimed = (found[2] or b"").decode()
         self._left = int(found[1], 16)
         self._received += self._left
         self._chunks += 1
@@ -160,32 +145,9 @@ class ChunkedDecoder:
             )
         if self._chunks > FREE_CHUNKS + self._received // CHUNK_BYTES_MIN:
             raise S3Error("InvalidChunkSizeError", "Too many chunks are too small.")
-        if self._left:
-            self._state = _State.CONTENT
-            return
-        self._check_chunk()
-        self._state = _State.TRAILER
-
-    def _check_chunk(self) -> None:
-        if self._seed is None:
-            return
-        seed = self._seed
-        content_hash, self._hash = self._hash.hexdigest(), sha256()
-        text = (
-            f"AWS4-HMAC-SHA256-PAYLOAD\n{seed.timestamp}\n{seed.scope}\n{self._signature}\n"
-            f"{_EMPTY_HASH}\n{content_hash}"
-        )
-        self._compare(text, self._claimed, "chunk")
-
-    def _compare(self, text: str, claimed: str, what: str) -> None:
-        assert self._seed is not None
-        expected = self._seed.signing_key.sign(text.encode())
-        if not hmac.compare_digest(expected, claimed):
-            raise S3Error(
-                "SignatureDoesNotMatch",
-                f"The {what} signature we calculated does not match the signature you provided.",
-            )
-        self._signature = expected
+        if self.signatures:
+            self.signatures.begin_chunk(self._left, found[2].decode())
+        self._state = _State.CONTENT if self._left else _State.TRAILER
 
     def _trailer(self, line: bytes) -> None:
         found = _TRAILER_LINE(line)
@@ -204,14 +166,7 @@ class ChunkedDecoder:
 
     def _check_trailers(self) -> None:
         claimed = self.trailers.pop("x-amz-trailer-signature", "")
-        if self._form is not ChunkedVariant.SIGNED_TRAILER or self._seed is None:
+        if self._form is not ChunkedVariant.SIGNED_TRAILER or self.signatures is None:
             return
-        if not claimed and not self._signed_trailers:
-            return
-        trailers_hash = sha256("".join(self._signed_trailers).encode()).hexdigest()
-        seed = self._seed
-        text = (
-            f"AWS4-HMAC-SHA256-TRAILER\n{seed.timestamp}\n{seed.scope}\n{self._signature}\n"
-            f"{trailers_hash}"
-        )
-        self._compare(text, claimed, "trailer")
+        if claimed or self._signed_trailers:
+            self.signatures.check_trailers("".join(self._signed_trailers), claimed)

@@ -7,7 +7,6 @@ if the client stops sending. This module must not know what the content is for.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
@@ -19,7 +18,7 @@ from garage_lite.core.limits import (
     PUT_BYTES_MAX,
 )
 from garage_lite.core.model.objects import Checksum
-from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -45,8 +44,8 @@ class RequestBody:
     """The content of one request, readable once.
 
     `read` returns chunks, and b"" at the end. It raises IncompleteBody, BodyTooLarge, or S3Error
-    for an invalid chunk signature or a timeout. `finish` verifies every declared digest, and must
-    be called after the end and before anything becomes visible.
+    for an invalid chunk signature or a timeout. `finish` verifies every declared digest and
+    chunk signature, and must be called after the end and before anything becomes visible.
     """
 
     def __init__(
@@ -58,11 +57,13 @@ class RequestBody:
     ) -> None:
         self.declared = declared
         self.size: int | None = declared.size
-        self.digests: frozenset[str] = declared.digests
+        self.digests: frozenset[DigestSpec] = declared.digests
+        self._signatures = decoder.signatures if decoder else None
+        if self._signatures:
+            self.digests |= {self._signatures}
         self._stream = stream
         self._decoder = decoder
         self._send_continue: Callable[[], None] | None = send_continue
-        self._pieces: deque[bytes] = deque()
         self._received = 0
         self._waiting_since: float | None = None
         self._idle_timer: asyncio.TimerHandle | None = None
@@ -78,13 +79,13 @@ class RequestBody:
             data = await self._receive()
             self._count(data)
             return data
-        while not self._pieces:
-            data = await self._receive()
-            if not data:
-                self._decoder.finish()
-                return b""
-            self._pieces.extend(self._decoder.feed(data))
-        return self._pieces.popleft()
+        while data := await self._receive():
+            if self._signatures:
+                self._signatures.check()
+            if content := self._decoder.feed(data):
+                return content
+        self._decoder.finish()
+        return b""
 
     def take_whole(self) -> bytes | None:
         """Return the whole body, instead of `read`, if it is small, unencoded and fully received.
@@ -104,11 +105,13 @@ class RequestBody:
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         """Verify the received size and digests, and return the additional checksum to store.
 
-        `digests` must contain MD5 and all of `self.digests`. Raises BadDigest, IncompleteBody or
-        S3Error.
+        `digests` must be the results of MD5 and all of `self.digests`. Raises BadDigest,
+        IncompleteBody or S3Error.
         """
         if self.size is not None and size != self.size:
             raise IncompleteBody
+        if self._signatures:
+            self._signatures.finish()
         trailers = self._decoder.trailers if self._decoder else {}
         return self.declared.check(digests, trailers)
 

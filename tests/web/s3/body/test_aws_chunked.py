@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.errors import IncompleteBody, InvariantBroken
 from garage_lite.web.s3.body.aws_chunked import (
     CHUNK_BYTES_MIN,
     FREE_CHUNKS,
     ChunkedDecoder,
     ChunkedVariant,
-    SeedSignature,
 )
+from garage_lite.web.s3.body.chunk_signatures import DEFERRED_BYTES_MIN, SeedSignature
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.signature import SigningKey
 
@@ -34,10 +34,12 @@ def seed(signature: str) -> SeedSignature:
 
 
 def decode(decoder: ChunkedDecoder, body: bytes, cut: int = 1 << 20) -> bytes:
-    content = b"".join(
-        piece for at in range(0, len(body), cut) for piece in decoder.feed(body[at : at + cut])
-    )
+    content = b"".join(decoder.feed(body[at : at + cut]) for at in range(0, len(body), cut))
     decoder.finish()
+    if decoder.signatures:
+        for at in range(0, len(content), cut):
+            decoder.signatures.update(content[at : at + cut])
+        decoder.signatures.finish()
     return content
 
 
@@ -241,3 +243,42 @@ def test_a_decoder_is_made_whole() -> None:
         ChunkedDecoder(ChunkedVariant.SIGNED, 1, None)
     with pytest.raises(ValueError, match="seed"):
         ChunkedDecoder(ChunkedVariant.UNSIGNED_TRAILER, 1, seed("0"))
+
+
+@given(
+    sizes=st.lists(
+        st.sampled_from([1, DEFERRED_BYTES_MIN - 1, DEFERRED_BYTES_MIN, 20_000]),
+        min_size=1,
+        max_size=5,
+    ),
+    cut=st.integers(min_value=500, max_value=50_000),
+    data=st.data(),
+)
+def test_every_chunk_is_verified_when_large_and_small_ones_alternate(
+    sizes: list[int], cut: int, data: st.DataObject
+) -> None:
+    chunks = [bytes([128 + number]) * size for number, size in enumerate(sizes)]
+    body = bytearray(encode(chunks, ChunkedVariant.SIGNED, {}))
+    content = decode(decoder_for(ChunkedVariant.SIGNED, sum(sizes)), bytes(body), cut)
+    assert content == b"".join(chunks)
+    chunk = data.draw(st.sampled_from(chunks))
+    body[body.index(chunk) + data.draw(st.sampled_from([0, len(chunk) - 1]))] = 0
+    with pytest.raises(S3Error, match="chunk signature"):
+        decode(decoder_for(ChunkedVariant.SIGNED, sum(sizes)), bytes(body), cut)
+
+
+def test_large_chunks_cannot_be_reordered() -> None:
+    body = encode([bytes([n]) * 0x4000 for n in range(3)], ChunkedVariant.SIGNED, {})
+    step = body.index(b"4000;", 1)
+    swapped = body[step : 2 * step] + body[:step] + body[2 * step :]
+    with pytest.raises(S3Error, match="chunk signature"):
+        decode(decoder_for(ChunkedVariant.SIGNED, 3 * 0x4000), swapped)
+
+
+def test_content_that_was_not_hashed_is_not_accepted() -> None:
+    decoder = decoder_for(ChunkedVariant.SIGNED, 20_000)
+    content = decoder.feed(encode([bytes(20_000)], ChunkedVariant.SIGNED, {}))
+    assert decoder.signatures is not None
+    decoder.signatures.update(content[:-1])
+    with pytest.raises(InvariantBroken):
+        decoder.signatures.finish()
