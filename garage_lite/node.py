@@ -41,6 +41,8 @@ from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
@@ -160,7 +162,7 @@ async def running_node(
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
             _connect_trials(features, peers, platform.update_final)
-        block_files = await _open_blocks(config, platform, state, layout)
+        block_files = await _open_blocks(config, platform, metadata, replica, state, layout)
         stop.push_async_callback(block_files.close)
         _connect_space(block_files.space, replica, metadata, features)
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
@@ -400,8 +402,13 @@ async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int
 
 
 async def _open_blocks(
-    config: Config, platform: Platform, state: NodeState, layout: ClusterLayout
-) -> BlockFiles:
+    config: Config,
+    platform: Platform,
+    metadata: MetadataStore,
+    replica: Replica,
+    state: NodeState,
+    layout: ClusterLayout,
+) -> PackedBlocks:
     node = layout.node.hex()
     if is_alone(layout.history, layout.node):
         for path in reclaim_directories(platform.files, config.data_dir, state, node):
@@ -412,7 +419,13 @@ async def _open_blocks(
         node=node,
         reads_max=config.block_max_concurrent_reads,
     )
-    return await BlockFiles.open(platform.files, config.data_dir, state, platform.entropy, options)
+    index = PackIndex(replica, platform.clock)
+    index.is_damaged = bool(metadata.status().damage)
+    blocks = await PackedBlocks.open_with_index(
+        platform.files, config.data_dir, state, index, platform.entropy, options
+    )
+    await blocks.enable_packs()
+    return blocks
 
 
 def _connect_space(

@@ -106,7 +106,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "ssl": ("server.discovery", "web.http.tls"),
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
-    "threading": ("core.disk.block.usage", "core.executor"),
+    "threading": ("core.disk.block.usage", "core.disk.pack.appender", "core.executor"),
     "time": ("system",),
     "uuid": (),
 }

@@ -55,6 +55,10 @@ class File(Protocol):
         """Read up to `length` bytes. The result is shorter only at the end of the file."""
         ...
 
+    def read_cached(self, offset: int, length: int) -> bytes | None:
+        """Read exactly `length` bytes if they are in the page cache, and else return None."""
+        ...
+
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
         """Write the buffers consecutively from `offset`. Write all of them or raise OSError."""
         ...
@@ -64,6 +68,13 @@ class File(Protocol):
         ...
 
     def truncate(self, size: int) -> None: ...
+
+    def punch_hole(self, offset: int, length: int) -> None:
+        """Free the space of a range, which then reads as zeros. The size does not change.
+
+        Raises OSError with EOPNOTSUPP on a file system without holes.
+        """
+        ...
 
     def map(self, offset: int, length: int) -> memoryview:
         """Map up to `length` bytes of the current content, read-only (mmap).
@@ -97,6 +108,10 @@ class Files(Protocol):
 
     def file_size(self, path: str) -> int: ...
 
+    def allocated_bytes(self, path: str) -> int:
+        """Return the space that a file takes on disk, which excludes its holes."""
+        ...
+
     def file_mode(self, path: str) -> int:
         """Return the file's permission bits."""
         ...
@@ -115,8 +130,8 @@ class Files(Protocol):
 
     def link(self, source: str, target: str) -> None: ...
 
-    def uncache(self, path: str) -> None:
-        """Drop a file's clean pages from the page cache. This is only a hint."""
+    def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
+        """Drop clean pages from the page cache, by default all of a file's. This is only a hint."""
         ...
 
     def remove(self, path: str) -> None: ...

@@ -3,6 +3,8 @@ core/cluster/block transfers them.
 
     chunker          splits a stream into blocks
     format           file names, compression and verification
+    pack_format      the records of a pack file, and when to compact it
+    pack_index       the rows that index the pack files
     placement        assigns blocks to data directories
     markers          identifies data directories by their marker files
     refcount         counts the live references to a block

@@ -5,7 +5,7 @@ any block is written or declared lost, the node can thus distinguish an empty di
 unmounted disk, a different disk, another node's data and a newer format.
 
     garage-lite data directory
-    format 1
+    format 2           1 until pack files may be written
     id 6f1c...            16 random bytes, hex
     node 9a02...          the owning node, for human readers
 
@@ -26,7 +26,10 @@ from garage_lite.core.errors import DataDirError
 
 TAG = 1
 MARKER_NAME: Final = "garage-lite-marker"
-FORMAT: Final = 1
+FILES_FORMAT: Final = 1
+"""A directory with one file per block."""
+FORMAT: Final = 2
+"""A directory that may also have pack files."""
 _TITLE: Final = "garage-lite data directory"
 
 
@@ -111,7 +114,12 @@ def decode_remembered(data: bytes | None) -> dict[bytes, KnownDirectory]:
 
 
 def marker_text(id: bytes, node: str) -> str:
-    return f"{_TITLE}\nformat {FORMAT}\nid {id.hex()}\nnode {node}\n"
+    return f"{_TITLE}\nformat {FILES_FORMAT}\nid {id.hex()}\nnode {node}\n"
+
+
+def with_packs(text: str) -> str:
+    """Return a marker with the format that allows pack files, which older releases refuse."""
+    return text.replace(f"\nformat {FILES_FORMAT}\n", f"\nformat {FORMAT}\n", 1)
 
 
 def marker_node(text: str) -> str:

@@ -6,5 +6,6 @@ peers or clients.
     growth       which writes a node without space still accepts
     fs           file system primitives and Linux system information
     lsm          the metadata store: file I/O and background work of the LSM tree
-    block        block files in the data directories
+    block        the data directories, and blocks that have a file each
+    pack         blocks in pack files
 """

@@ -104,6 +104,11 @@ class Table(IntEnum):
 
     Key: due time, us (8) | block hash | data id. Value: the key of the page that lists the block.
     """
+    BLOCK_LOCATION = 0x89
+    """This and the next three tables index the pack files (see core/block/pack_index.py)."""
+    PACK_RECORD = 0x8A
+    PACK_STATE = 0x8B
+    PACK_GARBAGE = 0x8C
 
 
 class CascadeKind:

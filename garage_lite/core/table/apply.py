@@ -15,6 +15,7 @@ them. This module derives the changes of object versions, and triggers.py those 
   delay.
 - The counters of the bucket, and those of a K2V partition key, follow every change to the rows they
   count.
+- The rows by which a pack lists its records follow every change to the location of a block.
 - A tombstone, including a deleted K2V item, is queued for garbage collection.
 """
 
@@ -23,6 +24,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from garage_lite.core.block.pack_index import location_rows
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import PendingState
@@ -58,6 +60,7 @@ from garage_lite.core.table.write_batch import WriteBatch
 
 # Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
 _OBJECT: Final = Table.OBJECT
+_BLOCK_LOCATION: Final = Table.BLOCK_LOCATION
 _MARKER: Final = VersionKind.DELETE_MARKER
 _INLINE: Final = VersionKind.INLINE
 _ALL: Final = Supersedes.ALL
@@ -89,7 +92,7 @@ def plan_changes(
     for change in changes:
         key = change.key
         if is_local(key):
-            batch.rows[key] = (change.value or None) if isinstance(change, Update) else None
+            _set_local(batch, key, (change.value or None) if isinstance(change, Update) else None)
             continue
         if not (single_node or decided) and _is_fenced(batch, change):
             continue
@@ -109,6 +112,12 @@ def plan_changes(
             row = counter_row(bucket)
             batch.rows[row] = add_to_encoded(view.get(row), change_of)
     return list(batch.rows.items())
+
+
+def _set_local(batch: WriteBatch, key: bytes, value: bytes | None) -> None:
+    if key[TABLE_AT] == _BLOCK_LOCATION:
+        batch.rows.update(location_rows(key, value, batch.get))
+    batch.rows[key] = value
 
 
 def _is_fenced(batch: WriteBatch, change: Change) -> bool:
@@ -398,6 +407,8 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
         if not isinstance(change, Update):
             return False
         key, value = change
+        if key[TABLE_AT] == _BLOCK_LOCATION:
+            return False
         batch.rows[key] = value
         if key == inline_key:
             inline_key = None

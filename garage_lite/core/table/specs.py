@@ -19,6 +19,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum
 from typing import Any, Final
 
+from garage_lite.core.block.pack_index import PackState, decode_location, decode_record
 from garage_lite.core.block.resync import ResyncEntry
 from garage_lite.core.errors import InvariantBroken
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId
@@ -309,6 +310,10 @@ _DECLARATIONS: Final = (
     TableSpec(Table.BALLOT, group=_METADATA),
     TableSpec(Table.UNDECIDED, group=_METADATA, suffix_bytes=TIMESTAMP_BYTES),
     TableSpec(Table.REF_CHECK),
+    TableSpec(Table.BLOCK_LOCATION, decode=_value(decode_location)),
+    TableSpec(Table.PACK_RECORD, decode=decode_record),
+    TableSpec(Table.PACK_STATE, decode=_value(PackState.decode)),
+    TableSpec(Table.PACK_GARBAGE),
 )
 
 SPECS: Final[Mapping[int, TableSpec]] = {spec.table: spec for spec in _DECLARATIONS}

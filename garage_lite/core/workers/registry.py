@@ -11,11 +11,14 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.workers.block.convert import ConversionWorker
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker, use_of
+from garage_lite.core.workers.block.packs import PackWorker
 from garage_lite.core.workers.block.presence import PresenceCheck
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
@@ -104,6 +107,10 @@ class Workers:
         self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
         self.runner.add(UsageWorker(store.files, store.clock))
         self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
+        if isinstance(store.files, PackedBlocks):
+            self.runner.add(PackWorker(store, store.files))
+            if store.files.has_single_files or not store.files.writes_packs:
+                self.runner.add(ConversionWorker(store, store.files, self.variables))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

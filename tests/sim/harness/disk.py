@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 SECTOR_BYTES: Final = 512
+PAGE_BYTES: Final = 4096
 Operation = tuple[str, tuple[Any, ...]]
 
 
@@ -29,9 +30,21 @@ class Inode:
     durable: bytearray = field(default_factory=bytearray)
     pending: list[tuple[int, bytes] | int] = field(default_factory=list)
     """Changes since the last sync: (offset, data) for a write, or the new size for a truncation."""
+    holes: set[int] = field(default_factory=set)
+    """The numbers of the pages that were punched, and take no space."""
+
+    @property
+    def allocated(self) -> int:
+        return len(self.content) - PAGE_BYTES * len(self.holes)
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Inode:
-        return Inode(self.number, self.content.copy(), self.durable.copy(), self.pending.copy())
+        return Inode(
+            self.number,
+            self.content.copy(),
+            self.durable.copy(),
+            self.pending.copy(),
+            self.holes.copy(),
+        )
 
 
 Names = dict[str, "Inode | Directory | None"]
@@ -157,11 +170,22 @@ class Disk:
         inode = self.inodes[number]
         _apply_write(inode.content, offset, data)
         inode.pending.append((offset, data))
+        if inode.holes:
+            inode.holes -= set(range(offset // PAGE_BYTES, -(-(offset + len(data)) // PAGE_BYTES)))
+
+    def do_punch(self, number: int, offset: int, length: int) -> None:
+        """Like any write, a hole may be lost in part if it is not synced."""
+        inode = self.inodes[number]
+        end = min(offset + length, len(inode.content))
+        if offset < end:
+            self.do_write(number, offset, bytes(end - offset))
+            inode.holes.update(range(-(-offset // PAGE_BYTES), end // PAGE_BYTES))
 
     def do_truncate(self, number: int, size: int) -> None:
         inode = self.inodes[number]
         _apply_truncate(inode.content, size)
         inode.pending.append(size)
+        inode.holes = {page for page in inode.holes if page < size // PAGE_BYTES}
 
     def do_sync(self, number: int) -> None:
         inode = self.inodes[number]
@@ -249,8 +273,17 @@ class Disk:
                     if keep > 0:
                         _apply_sectors(content, node.pending, chance, keep)
                     made[node.number] = Inode(node.number, content, content.copy())
+                    made[node.number].holes = _still_holes(node.holes, content)
                 entries[name] = made[node.number]
         return Directory(entries, dict(entries))
+
+
+def _still_holes(holes: set[int], content: bytearray) -> set[int]:
+    return {
+        page
+        for page in holes
+        if content.count(0, page * PAGE_BYTES, (page + 1) * PAGE_BYTES) == PAGE_BYTES
+    }
 
 
 def _kept(chance: random.Random | None, keep: float) -> bool:

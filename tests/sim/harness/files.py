@@ -57,6 +57,20 @@ class SimFile:
             raise OSError(errno.EIO, "a bad sector", self._path)
         return bytes(self._inode.content[offset : offset + length])
 
+    def read_cached(self, offset: int, length: int) -> bytes | None:
+        """Every other read finds its pages in the cache, so that both paths are used."""
+        self._check("read")
+        if self._files.calls % 2 or self._files.is_spoilt(self._inode, offset, length):
+            return None
+        data = bytes(self._inode.content[offset : offset + length])
+        return data if len(data) == length else None
+
+    def punch_hole(self, offset: int, length: int) -> None:
+        self._check("punch_hole")
+        if not self._files.has_holes:
+            raise OSError(errno.EOPNOTSUPP, "no holes here", self._path)
+        self._files.do("punch", self._inode.number, offset, length)
+
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
         if self._mode is OpenMode.READ:
             raise OSError(errno.EBADF, "opened for reading", self._path)
@@ -106,6 +120,7 @@ class SimFiles:
         self.capacity = capacity
         self.journal: list[Operation] = []
         self.calls = 0
+        self.has_holes = True
         self._base = self.disk.copy()
         self._fault: Fault | None = None
         self._spoilt: list[tuple[int, int]] = []
@@ -159,6 +174,7 @@ class SimFiles:
                 disk.apply(operation)
         after = SimFiles(disk.cut(chance, keep), self.capacity)
         after._spoilt = list(self._spoilt)
+        after.has_holes = self.has_holes
         return after
 
     def marks(self, point: int) -> list[Any]:
@@ -201,9 +217,7 @@ class SimFiles:
         return self.disk.apply(operation)
 
     def used_bytes(self) -> int:
-        return sum(
-            len(i.content) for i in {i.number: i for i in self.disk.paths().values()}.values()
-        )
+        return sum(i.allocated for i in {i.number: i for i in self.disk.paths().values()}.values())
 
     def grow(self, more: int, path: str) -> None:
         if more and self.capacity < 1 << 40 and self.used_bytes() + more > self.capacity:
@@ -232,6 +246,10 @@ class SimFiles:
         self.call("file_size", path)
         return len(self.disk.file(path).content)
 
+    def allocated_bytes(self, path: str) -> int:
+        self.call("file_size", path)
+        return self.disk.file(path).allocated
+
     def file_mode(self, path: str) -> int:
         self.call("file_mode", path)
         self.disk.file(path)
@@ -259,7 +277,7 @@ class SimFiles:
         self.disk.place(target)
         self.do("rename", source, target)
 
-    def uncache(self, path: str) -> None:
+    def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
         """Do nothing, because the simulation has no read cache to drop."""
 
     def link(self, source: str, target: str) -> None:

@@ -30,13 +30,13 @@ from garage_lite.core.block.format import (
     parse_name,
     plain_content,
 )
+from garage_lite.core.block.pack_format import STORED_BYTES_MAX, Location, pack_path
 from garage_lite.core.block.placement import Placement
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.ports import Buffer, Files, OpenMode
 
 log = logging.getLogger("garage_lite.core.disk.block_shelf")
@@ -47,20 +47,22 @@ CACHED_FILES_MAX: Final = 32
 once."""
 _RECOUNT_LEAVES: Final = 16
 """Leaves measured per job of a recount, so that it does not keep a thread from reads for long."""
-_STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * 1024
-"""Maximum size of a block file. A longer file is read only this far and then found corrupt."""
-_DISK_ERRNOS: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
+DISK_ERRNOS: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 """Errors that mean that the disk or its file system is damaged."""
 
 
 class BlockCopy(NamedTuple):
-    """The location of one file of a block, whether or not the file exists."""
+    """The location of one file or pack record of a block, whether or not it exists."""
 
     directory: BlockDirectory
     name: BlockName
+    location: Location | None = None
+    """Where the block is in a pack, or None if it has a file of its own."""
 
     @property
     def path(self) -> str:
+        if self.location is not None:
+            return pack_path(self.directory.path, self.location.pack)
         return self.name.path_in(self.directory.path)
 
 
@@ -79,7 +81,8 @@ class CorruptCopy(BlockCorrupt):
     """A file that does not match its name; it is still in its place."""
 
     def __init__(self, copy: BlockCopy) -> None:
-        super().__init__(f"{copy.path} does not match its name")
+        what = copy.path if copy.location is None else f"{copy.name.block.hex()} in {copy.path}"
+        super().__init__(f"{what} does not match its name")
         self.copy = copy
 
 
@@ -141,11 +144,11 @@ class BlockIo:
 
     def read(self, copy: BlockCopy) -> bytes:
         """Return the verified content. Raises CorruptCopy, FileNotFoundError, OSError."""
-        return self._verified(copy, self._read_file(copy, sync=False))
+        return self._verified(copy, self.read_unverified(copy, sync=False))
 
     def read_stored(self, copy: BlockCopy) -> StoredBlock:
         """Return the file's stored bytes after verifying them. Raises the same errors as `read`."""
-        stored = self._read_file(copy, sync=False)
+        stored = self.read_unverified(copy, sync=False)
         self._verified(copy, stored)
         return StoredBlock(copy.name.compressed, [stored])
 
@@ -174,10 +177,14 @@ class BlockIo:
         self.check_mounted()
         raise BlockMissing(f"block {block.hex()} is not on this node")
 
-    def _read_file(self, copy: BlockCopy, *, sync: bool) -> bytes:
+    def read_unverified(self, copy: BlockCopy, *, sync: bool) -> bytes:
         file = self._files.open(copy.path, OpenMode.READ)
         try:
-            stored = file.read_at(0, min(file.size(), _STORED_BYTES_MAX))
+            if (at := copy.location) is None:
+                # A longer file is read only this far and then found corrupt.
+                stored = file.read_at(0, min(file.size(), STORED_BYTES_MAX))
+            elif len(stored := file.read_at(at.start, at.length)) < at.length:
+                raise FileNotFoundError(errno.ENOENT, "the pack ends before the block", copy.path)
             self.read_bytes += len(stored)
             if sync:
                 file.sync()
@@ -214,20 +221,16 @@ class BlockIo:
 
     # --- writing
 
-    def put(
-        self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool, verify: bool
-    ) -> UnsyncedChange:
+    def put(self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool) -> UnsyncedChange:
         """Ensure that a good, synced copy exists. The caller must still sync its directories.
 
-        Raises BlockCorrupt (the parts do not match the hash), DiskFull, StorageFailed, OSError.
+        Raises DiskFull, StorageFailed, OSError.
         """
-        if verify and not matches(block, parts):
-            raise BlockCorrupt(f"the content received for block {block.hex()} does not match it")
         present = self._good_copy(block)
         if present is not None:
             return self._unsynced(present.directory, block, 0)
         size = sum(len(part) for part in parts)
-        directory = self._choose_directory(block, size)
+        directory = self.choose_directory(block, size)
         frame = self._compressed(parts, size) if compress else None
         copy = BlockCopy(directory, BlockName(block, compressed=frame is not None))
         return self.write(copy, parts if frame is None else frame)
@@ -238,16 +241,21 @@ class BlockIo:
         frame = self._compressed(parts, sum(map(len, parts))) if compress else None
         return StoredBlock(frame is not None, parts if frame is None else frame)
 
+    def verify(self, block: BlockHash, stored: StoredBlock) -> None:
+        """Raise BlockCorrupt unless a received block matches its hash."""
+        if stored.compressed:
+            self.expand(block, stored)
+        elif not matches(block, stored.buffers):
+            raise BlockCorrupt(f"the content received for block {block.hex()} does not match it")
+
     def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> UnsyncedChange:
         """Like `put`, for a block that was prepared on this or another node."""
-        if verify and stored.compressed:
-            self.expand(block, stored)
-        elif verify and not matches(block, stored.buffers):
-            raise BlockCorrupt(f"the content received for block {block.hex()} does not match it")
+        if verify:
+            self.verify(block, stored)
         present = self._good_copy(block)
         if present is not None:
             return self._unsynced(present.directory, block, 0)
-        directory = self._choose_directory(block, stored.size)
+        directory = self.choose_directory(block, stored.size)
         return self.write(
             BlockCopy(directory, BlockName(block, compressed=stored.compressed)), stored.buffers
         )
@@ -257,7 +265,7 @@ class BlockIo:
         try:
             change = self._write(copy, buffers)
         except OSError as error:
-            if error.errno in _DISK_ERRNOS:
+            if error.errno in DISK_ERRNOS:
                 copy.directory.write_error = error.strerror
             raise
         copy.directory.write_error = None
@@ -322,7 +330,7 @@ class BlockIo:
             if copy.directory.failed is not None:
                 continue
             try:
-                self._verified(copy, self._read_file(copy, sync=self._fsync))
+                self._verified(copy, self.read_unverified(copy, sync=self._fsync))
             except CorruptCopy:
                 self.quarantine(copy)
             except OSError:
@@ -342,7 +350,7 @@ class BlockIo:
         """Return whether a directory that takes blocks is short of space."""
         return any(each.writable and each.is_low() for each in self.directories.values())
 
-    def _choose_directory(self, block: BlockHash, size: int) -> BlockDirectory:
+    def choose_directory(self, block: BlockHash, size: int) -> BlockDirectory:
         """Return the directory for a new block: its home, or another one while the home is full."""
         full: BlockDirectory | None = None
         broken: str | None = None
@@ -409,7 +417,7 @@ class BlockIo:
 
     def copy_to(self, source: BlockCopy, target: BlockDirectory) -> UnsyncedChange:
         """Verify a copy and write its stored bytes to another directory."""
-        stored = self._read_file(source, sync=False)
+        stored = self.read_unverified(source, sync=False)
         self._verified(source, stored)
         return self.write(BlockCopy(target, source.name), [stored])
 
@@ -452,6 +460,19 @@ class BlockIo:
 
         with self.usage.changing(leaf, measure):
             directory.remove_leaf_if_empty(leaf)
+
+    def has_folders(self) -> bool:
+        """Return whether any data directory has a folder for single files."""
+        return any(self._subdirectory_numbers(each.path, 0) for each in self.directories.values())
+
+    def remove_empty_folders(self, directory: BlockDirectory) -> None:
+        """Remove the first-level folders that are empty. The removal need not be durable."""
+        for folder in self._subdirectory_numbers(directory.path, 0):
+            first = folder * LEAVES_PER_FOLDER
+            with self.usage.changing(first, lambda: 0):
+                if not self._files.names(folder_path(directory.path, first)):
+                    self._files.remove_directory(folder_path(directory.path, first))
+                    directory.invalidate_leaf(first)
 
     # --- walking
 

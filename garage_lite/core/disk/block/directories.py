@@ -36,10 +36,11 @@ from garage_lite.core.block.markers import (
     marker_node,
     marker_text,
     remember,
+    with_packs,
 )
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
 from garage_lite.core.block.space import SHORT_INODES, is_low
-from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
@@ -101,6 +102,14 @@ class BlockDirectory:
         """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
         if not self.mounted():
             raise StorageFailed(f"the data of {self.path} has gone; is its disk mounted?")
+
+    def allow_packs(self) -> None:
+        """Raise the marker's format durably. Raises OSError or StorageFailed."""
+        self.check_mounted()
+        marker = read_whole(self._files, f"{self.path}/{MARKER_NAME}", 4096) or b""
+        raised = with_packs(marker.decode("utf-8", "replace")).encode()
+        if raised != marker:
+            replace_whole(self._files, self.path, MARKER_NAME, raised)
 
     def has_room(self, size: int) -> bool:
         return self._files.free_bytes(self.path) >= self.reserve_bytes + size

@@ -1,4 +1,7 @@
-"""The block files of this node, across all its data directories.
+"""The blocks of this node that have a file each, across all its data directories.
+
+`core/disk/pack/store.py` extends this store with pack files. A node writes single files only while
+an update can still be rolled back to a release without packs.
 
 A block is written to a temporary file, synced and renamed into place. It is acknowledged once its
 directory is synced too, so a block's name never refers to partial content. Every read is verified
@@ -19,9 +22,8 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from concurrent.futures import Executor
-from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
@@ -29,25 +31,26 @@ from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock, folder_path
 from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy, UnsyncedChange
 from garage_lite.core.disk.block.directories import (
-    NO_SPACE_ERRNOS,
     BlockDirectory,
     DirectorySyncs,
     SmallState,
     open_directories,
     save_placement,
 )
+from garage_lite.core.disk.block.jobs import run_job, storage_error, timed
 from garage_lite.core.disk.block.locks import BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
-from garage_lite.core.disk.block.usage import FOLDERS
+from garage_lite.core.disk.block.usage import FOLDERS, BlockUsage
+from garage_lite.core.disk.block.writes import BlockWrite, FileWrite, PlainBlocks
 from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.ports import Buffer, Entropy, Files
-from garage_lite.core.tracing import current, step
 
 log = logging.getLogger("garage_lite.core.disk.block_files")
 
@@ -90,11 +93,11 @@ T = TypeVar("T")
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 """Errors that indicate a bad sector or file system corruption."""
 _UNREADABLE_MAX: Final = 10_000
-_BATCH_ROOM_FACTOR: Final = 16
+BATCH_ROOM_FACTOR: Final = 16
 """Blocks are stored together only if the storage limit has room for this many such batches. Until a
 batch ends, its written blocks count twice, which near the limit would refuse other writes."""
 _USAGE: Final = "block usage"
-_READ_ATTEMPTS: Final = 8
+READ_ATTEMPTS: Final = 8
 """Maximum number of corrupt copies of one block that a read encounters before it fails."""
 
 
@@ -112,6 +115,7 @@ class BlockOptions:
     reads_max: int = 16
     threads: int = 4
     """Number of writer threads, and also of reader threads."""
+    pack_bytes: int = PACK_BYTES
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +158,20 @@ class FileCheckResult(Enum):
     redundant."""
 
 
+async def open_block_io(
+    files: Files,
+    directories: Sequence[DataDirectory],
+    state: SmallState,
+    entropy: Entropy,
+    options: BlockOptions,
+) -> BlockIo:
+    """Open the data directories, creating any that are new. Raises DataDirError."""
+    opened, placement = await open_directories(
+        files, directories, state, entropy, options.node, options.reserve_bytes
+    )
+    return BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
+
+
 class BlockFiles:
     """Local block storage with put, get and delete. Create it with `open`, and `close` it after
     use."""
@@ -189,13 +207,11 @@ class BlockFiles:
         self._reads = asyncio.Semaphore(options.reads_max)
         self._busy = BlockLocks()
         self._syncs = DirectorySyncs(files, self._writers)
-        usage = block_io.usage
+        self._usages: dict[str, BlockUsage] = {}
         self.space = StorageSpace(
-            state, options.node[:16], lambda: usage.total_bytes, lambda: self._read(block_io.is_low)
+            state, options.node[:16], self._used_bytes, lambda: self._read(block_io.is_low)
         )
-        usage.enabled = self.space.limit is not None
-        if saved := state.get(_USAGE):
-            usage.restore(saved)
+        self._count_against_limit(_USAGE, block_io.usage)
 
     @classmethod
     async def open(
@@ -213,10 +229,7 @@ class BlockFiles:
         DataDirError.
         """
         options = options or BlockOptions()
-        opened, placement = await open_directories(
-            files, directories, state, entropy, options.node, options.reserve_bytes
-        )
-        block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
+        block_io = await open_block_io(files, directories, state, entropy, options)
         return cls(files, block_io, state, options, pool)
 
     async def close(self) -> None:
@@ -226,6 +239,10 @@ class BlockFiles:
             await loop.run_in_executor(None, pool.shutdown)
 
     # --- blocks
+
+    def begin_write(self) -> BlockWrite:
+        """Return a write of blocks that the caller completes with rows of its own."""
+        return FileWrite(self)
 
     async def put(
         self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool, verify: bool
@@ -237,27 +254,33 @@ class BlockFiles:
         caller that has just computed the hash can skip. Raises BlockCorrupt (hash mismatch),
         DiskFull, StorageFailed.
         """
-        put = partial(self._io.put, block, parts, compress=compress, verify=verify)
-        await self._put(block, put, sum(len(part) for part in parts))
+        if verify:
+            stored = StoredBlock(False, parts)
+            await self._read(partial(self._io.verify, block, stored))
+        await self.put_batch([(block, parts)], compress=compress)
 
-    async def put_batch(
-        self, blocks: Sequence[tuple[BlockHash, Sequence[Buffer]]], *, compress: bool
-    ) -> None:
-        """Like `put` without `verify` for each block, with one thread job and one round of
-        directory syncs. After an error, any of the blocks may exist without being durable."""
+    async def put_batch(self, blocks: PlainBlocks, *, compress: bool) -> None:
+        """Like `put` without `verify` for each block, with one round of syncs.
+
+        After an error, any of the blocks may exist without being durable.
+        """
+        await self.write_files(blocks, compress=compress)
+
+    async def write_files(self, blocks: PlainBlocks, *, compress: bool) -> None:
+        """Implement `put_batch` with a file for each block."""
         sizes = [sum(map(len, parts)) for _, parts in blocks]
         needed = sum(allocated_bytes(size) + PAGE_BYTES for size in sizes)
-        if not self.space.fits(_BATCH_ROOM_FACTOR * needed):
-            for block, parts in blocks:
-                await self.put(block, parts, compress=compress, verify=False)
+        if not self.space.fits(BATCH_ROOM_FACTOR * needed):
+            for (block, parts), size in zip(blocks, sizes, strict=True):
+                await self._put(block, partial(self._io.put, block, parts, compress=compress), size)
             return
         distinct = dict(blocks)
 
         def put_all() -> list[UnsyncedChange]:
-            put = partial(self._io.put, compress=compress, verify=False)
+            put = partial(self._io.put, compress=compress)
             return [put(block, parts) for block, parts in distinct.items()]
 
-        with _timed(self.write_times, "block write", len(blocks)):
+        with timed(self.write_times, "block write", len(blocks)):
             async with self._busy.hold(*distinct):
                 what = f"block {blocks[0][0].hex()} or a later one of its upload was not stored"
                 done = await self._write_reserved(put_all, needed, what)
@@ -276,11 +299,15 @@ class BlockFiles:
 
     async def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
         """Like `put`, for a block that came from `prepare` or from another node."""
+        await self.write_file(block, stored, verify=verify)
+
+    async def write_file(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
+        """Implement `put_stored` with a file."""
         put = partial(self._io.put_stored, block, stored, verify=verify)
         await self._put(block, put, stored.size)
 
     async def _put(self, block: BlockHash, put: Callable[[], UnsyncedChange], size: int) -> None:
-        with _timed(self.write_times, "block write"):
+        with timed(self.write_times, "block write"):
             async with self._busy.hold(block):
                 done = await self._write_if_room(block, put, allocated_bytes(size) + PAGE_BYTES)
                 await self._sync_changes([done])
@@ -329,7 +356,7 @@ class BlockFiles:
     async def get_range(self, block: BlockHash, start: int, end: int | None) -> bytes:
         """Return the bytes [start, end) of a block, after verifying all of it. Raises the same
         errors as `get`."""
-        known = self.small_cache.get(block)
+        known = self.small_cache.get(block) or self._read_without_blocking(block)
         if known is None:
 
             def read(copy: BlockCopy) -> tuple[bytes, bytes]:
@@ -345,23 +372,32 @@ class BlockFiles:
         self.counts.read_bytes += len(content)
         return content
 
+    def _read_without_blocking(self, block: BlockHash) -> bytes | None:
+        """Return a block's verified content if that is cheaper than a thread job."""
+        return None
+
+    def _batch_reader(self, block: BlockHash) -> Callable[[], bytes]:
+        """Return a blocking function that reads and verifies a block."""
+        return partial(self._io.fetch, block, self._io.read)
+
     async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
         """Return the verified content of several blocks, read in one thread job.
 
         The result ends before the first block that is missing, corrupt or unreadable. The caller
         must `get` that block, which reports the fault and starts its repair.
         """
+        readers = [self._batch_reader(block) for block in blocks]
 
         def read() -> list[bytes]:
             contents = []
-            for block in blocks:
+            for reader in readers:
                 try:
-                    contents.append(self._io.fetch(block, self._io.read))
+                    contents.append(reader())
                 except (NodeError, OSError):
                     break
             return contents
 
-        with _timed(self.read_times, "block read"):
+        with timed(self.read_times, "block read"):
             async with self._reads:
                 contents = await self._read(read)
         self._unreadable.difference_update(blocks[: len(contents)])
@@ -379,9 +415,9 @@ class BlockFiles:
 
     async def _from_good_copy(self, block: BlockHash, read: Callable[[BlockCopy], T]) -> T:
         bad: list[BlockCopy] = []
-        for _ in range(_READ_ATTEMPTS):
+        for _ in range(READ_ATTEMPTS):
             try:
-                with _timed(self.read_times, "block read"):
+                with timed(self.read_times, "block read"):
                     async with self._reads:
                         job = partial(self._io.fetch, block, read, tuple(bad))
                         content = await self._read(job)
@@ -408,17 +444,20 @@ class BlockFiles:
 
         The content is not checked. Raises StorageFailed if the lookup fails.
         """
+        return self._has_file(block)
+
+    def _has_file(self, block: BlockHash) -> bool:
         try:
             return block not in self._unreadable and bool(self._io.copies(block))
         except OSError as error:
-            raise _failure(error, f"block {block.hex()} can't be looked for") from error
+            raise storage_error(error, f"block {block.hex()} can't be looked for") from error
 
     async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
         """Return the blocks for which `has` is false, without blocking the event loop. Raises
         StorageFailed, including when a disk is unmounted."""
 
         def look() -> list[BlockHash]:
-            found = [block for block in blocks if not self.has(block)]
+            found = [block for block in blocks if not self._has_file(block)]
             if found:
                 self._io.check_mounted()
             return found
@@ -431,7 +470,7 @@ class BlockFiles:
         try:
             return next((self._files.file_size(copy.path) for copy in self._io.copies(block)), None)
         except OSError as error:
-            raise _failure(error, f"block {block.hex()} can't be looked for") from error
+            raise storage_error(error, f"block {block.hex()} can't be looked for") from error
 
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every file of this block, except those in read-only directories.
@@ -450,12 +489,23 @@ class BlockFiles:
 
     # --- the count for the storage limit
 
+    def _count_against_limit(self, name: str, usage: BlockUsage) -> None:
+        """Add a count, which is saved in the node's state under `name`."""
+        self._usages[name] = usage
+        usage.enabled = self.space.limit is not None
+        if saved := self._state.get(name):
+            usage.restore(saved)
+
+    def _used_bytes(self) -> int:
+        return sum(usage.total_bytes for usage in self._usages.values())
+
     async def recount(self) -> AsyncIterator[None]:
         """Measure all blocks again, yielding after each short step. Raises StorageFailed.
 
         From the first step on, every change is counted until `stop_counting`.
         """
-        self._io.usage.enabled = True
+        for usage in self._usages.values():
+            usage.enabled = True
         for folder in range(FOLDERS):
             await self._read(partial(self._io.begin_recount, folder))
             while not await self._read(self._io.continue_recount):
@@ -464,15 +514,16 @@ class BlockFiles:
 
     async def save_count(self) -> None:
         """Save the count for the next start, if it has changed. Raises DiskFull, StorageFailed."""
-        usage = self._io.usage
-        if usage.enabled and (encoded := usage.encode()) != self._state.get(_USAGE):
-            await self._state.set(_USAGE, encoded)
+        for name, usage in self._usages.items():
+            if usage.enabled and (encoded := usage.encode()) != self._state.get(name):
+                await self._state.set(name, encoded)
 
     async def stop_counting(self) -> None:
         """Stop counting, and forget the count. Raises DiskFull, StorageFailed."""
-        self._io.usage.disable()
-        if self._state.get(_USAGE) is not None:
-            await self._state.set(_USAGE, None)
+        for name, usage in self._usages.items():
+            usage.disable()
+            if self._state.get(name) is not None:
+                await self._state.set(name, None)
 
     # --- scrub and rebalance
 
@@ -590,7 +641,7 @@ class BlockFiles:
                 for directory in self.directories
             ]
         except OSError as error:
-            raise _failure(error, "a data directory can't be asked for its room") from error
+            raise storage_error(error, "a data directory can't be asked for its room") from error
         return directories, replace(self.counts)
 
     # --- internals
@@ -609,6 +660,10 @@ class BlockFiles:
             if self.on_corrupt is not None:
                 await self._report_corrupt(copy.name.block)
         return quarantined
+
+    def forget_unreadable(self, block: BlockHash) -> None:
+        """Count a block as present again, after it was written anew."""
+        self._unreadable.discard(block)
 
     async def _note_unreadable(self, block: BlockHash, error: NodeError) -> None:
         """If a read failed because of a media error, have the block rewritten from another node's
@@ -642,7 +697,9 @@ class BlockFiles:
             except OSError as error:
                 change.directory.failed = f"{change.directory.path} failed: {error.strerror}"
                 log.error("%s; it takes no more blocks", change.directory.failed)
-                raise _failure(error, f"{change.directory.path} could not be synced") from error
+                raise storage_error(
+                    error, f"{change.directory.path} could not be synced"
+                ) from error
             for each in group:
                 if each.paths and not each.is_removal:
                     each.directory.mark_leaf_durable(each.leaf)
@@ -656,56 +713,7 @@ class BlockFiles:
             await self._syncs.sync([folder_path(change.directory.path, change.leaf)])
 
     async def _write(self, job: Callable[[], T], what: str) -> T:
-        return await _run(self._writers, job, what)
+        return await run_job(self._writers, job, what)
 
     async def _read(self, job: Callable[[], T]) -> T:
-        return await _run(self._readers, job, "a block can't be read")
-
-
-@contextmanager
-def _timed(times: Histogram, name: str, blocks: int = 1) -> Iterator[None]:
-    """Record the duration in `times` for each of the blocks, and as a span of the current request
-    if that is traced."""
-    parent = current()
-    clock = asyncio.get_running_loop().time
-    begun = clock()
-    try:
-        with step(parent, name) if parent is not None else nullcontext():
-            yield
-    finally:
-        duration = int((clock() - begun) * 1_000_000)
-        for _ in range(blocks):
-            times.observe(duration)
-
-
-def _failure(error: OSError, what: str) -> NodeError:
-    if error.errno in NO_SPACE_ERRNOS:
-        return DiskFull(f"disk full: {what}")
-    return StorageFailed(f"{what}: {error.strerror or error}")
-
-
-async def _run(pool: Executor, job: Callable[[], T], what: str) -> T:
-    """Run a blocking job in the pool.
-
-    A cancelled caller first waits for the job to finish. Otherwise its lock would be released while
-    the job still depends on it.
-    """
-    future = asyncio.get_running_loop().run_in_executor(pool, job)
-    try:
-        return await asyncio.shield(future)
-    except asyncio.CancelledError:
-        await _wait_until_done(future)
-        raise
-    except OSError as error:
-        raise _failure(error, what) from error
-
-
-async def _wait_until_done(future: asyncio.Future[T]) -> None:
-    """Wait for a job whose result is no longer needed, ignoring further cancellations."""
-    while not future.done():
-        try:
-            await asyncio.wait([future])
-        except asyncio.CancelledError:
-            continue
-    if not future.cancelled() and (error := future.exception()) is not None:
-        log.warning("a cancelled block operation failed: %s", error)
+        return await run_job(self._readers, job, "a block can't be read")

@@ -102,6 +102,10 @@ class BlockLeases:
                 if not self._holders[name]:
                     del self._holders[name]
 
+    @property
+    def holds_all_blocks(self) -> bool:
+        return bool(self._holders_of_all_blocks)
+
     def held(self, name: bytes) -> bool:
         """Return whether a block hash or a data id is leased."""
         if self._holders_of_all_blocks and len(name) == BLOCK_HASH_BYTES:

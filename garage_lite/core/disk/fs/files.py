@@ -6,12 +6,14 @@ the simulated implementation in the tests sees every call that a disk can lose, 
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import fcntl
 import mmap
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Final
 
 from garage_lite.core.limits import KIB, MIB
@@ -22,12 +24,24 @@ _BUFFERS_MAX: Final = 512
 """Maximum number of buffers passed to one pwritev call. The kernel accepts 1024."""
 _JOURNAL_BUFFER_BYTES: Final = MIB
 _DIRECT: Final[int] = getattr(os, "O_DIRECT", 0)
+_WOULD_BLOCK: Final = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
+_PUNCH_HOLE: Final = 0x02 | 0x01
+"""FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE"""
 
 _FLAGS: Final = {
     OpenMode.READ: os.O_RDONLY,
     OpenMode.CREATE: os.O_RDWR | os.O_CREAT | os.O_EXCL,
     OpenMode.UPDATE: os.O_RDWR,
 }
+
+
+@cache
+def _fallocate() -> Callable[[int, int, int, int], int]:
+    """Return the C library's fallocate with 64-bit offsets. Python offers it only without flags."""
+    library = ctypes.CDLL(None, use_errno=True)
+    function = getattr(library, "fallocate64", None) or library.fallocate
+    function.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
+    return function
 
 
 def _write_all(descriptor: int, offset: int, buffers: Sequence[Buffer]) -> None:
@@ -67,6 +81,16 @@ class LocalFile:
             missing -= len(data)
         return b"".join(parts)
 
+    def read_cached(self, offset: int, length: int) -> bytes | None:
+        buffer = bytearray(length)
+        try:
+            count = os.preadv(self._descriptor, [buffer], offset, os.RWF_NOWAIT)
+        except OSError as error:
+            if error.errno not in _WOULD_BLOCK:
+                raise
+            return None
+        return bytes(buffer) if count == length else None
+
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
         _write_all(self._descriptor, offset, buffers)
 
@@ -75,6 +99,11 @@ class LocalFile:
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)
+
+    def punch_hole(self, offset: int, length: int) -> None:
+        if _fallocate()(self._descriptor, _PUNCH_HOLE, offset, length):
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
 
     def map(self, offset: int, length: int) -> memoryview:
         end = min(offset + length, self.size())
@@ -161,6 +190,9 @@ class LocalFiles:
     def file_size(self, path: str) -> int:
         return os.stat(path).st_size
 
+    def allocated_bytes(self, path: str) -> int:
+        return os.stat(path).st_blocks * 512
+
     def file_mode(self, path: str) -> int:
         return stat.S_IMODE(os.stat(path).st_mode)
 
@@ -177,10 +209,10 @@ class LocalFiles:
     def link(self, source: str, target: str) -> None:
         os.link(source, target)
 
-    def uncache(self, path: str) -> None:
+    def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+            os.posix_fadvise(descriptor, offset, length, os.POSIX_FADV_DONTNEED)
         finally:
             os.close(descriptor)
 

@@ -3,6 +3,8 @@ layout.
 
     resync           fetches missing blocks, and deletes or hands off surplus ones
     reclaim          deletes unreferenced blocks early if space is short
+    packs            scans, seals and compacts pack files
+    convert          moves blocks that have a file each into packs
     usage            counts the stored bytes for the storage limit, and compacts at the limit
     scrub            periodically verifies every block file
     presence         looks for missing block files after a start, and counts them

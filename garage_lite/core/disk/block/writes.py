@@ -1,0 +1,87 @@
+"""The interface by which blocks and the rows that refer to them are stored with few syncs.
+
+    with files.begin_write() as write:
+        await write.add([(block, parts)], compress=True)
+        await replica.apply([*references, *write.rows()], ...)
+
+From before `add` until the rows are durable, the caller must hold each block's lock or a lease on
+it. A block that is already stored is not written again, and must not be deleted meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol, Self
+
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Buffer
+from garage_lite.core.table.schema import Change
+
+PlainBlocks = Sequence[tuple[BlockHash, Sequence[Buffer]]]
+StoredBlocks = Sequence[tuple[BlockHash, StoredBlock]]
+
+
+class BlockWrite(Protocol):
+    """Blocks on their way into the store. The methods raise DiskFull and StorageFailed.
+
+    Once `add` or `add_stored` returns, the buffers are no longer needed. After an error, the write
+    must be closed without committing its rows.
+    """
+
+    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
+        """Write blocks whose hashes the caller has just computed, and then `sync` if asked."""
+        ...
+
+    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
+        """Like `add`, for blocks in stored form. With `verify`, also raises BlockCorrupt."""
+        ...
+
+    async def sync(self) -> None:
+        """Make the content of all added blocks durable."""
+        ...
+
+    def rows(self) -> list[Change]:
+        """Return the local rows that make the synced blocks part of the store, once committed."""
+        ...
+
+    def close(self) -> None:
+        """End the write, once its rows are durable or will not be committed."""
+        ...
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class SingleFiles(Protocol):
+    """The methods of `BlockFiles` that a `FileWrite` uses."""
+
+    async def write_files(self, blocks: PlainBlocks, *, compress: bool) -> None: ...
+
+    async def write_file(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None: ...
+
+
+class FileWrite(BlockWrite):
+    """A write of one file per block. Each is durable and part of the store at once."""
+
+    def __init__(self, files: SingleFiles) -> None:
+        self._files = files
+
+    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
+        await self._files.write_files(blocks, compress=compress)
+
+    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
+        for block, stored in blocks:
+            await self._files.write_file(block, stored, verify=verify)
+
+    async def sync(self) -> None:
+        return
+
+    def rows(self) -> list[Change]:
+        return []
+
+    def close(self) -> None:
+        return

@@ -1,0 +1,13 @@
+"""Blocks in pack files. It knows nothing of references, peers or clients.
+
+store        `PackedBlocks`: the block store of a node, with packs and older single files
+writes       appending blocks whose index rows the caller commits with its own rows
+appender     the open packs, and the queue in which waiting writers share one sync
+index        reading and changing the index in the metadata store
+blocking_io  blocking operations on pack files, except for appending
+scan         reading the records of a pack without the index
+rescan       bringing the index up to date with the packs, after a crash or a restore
+compaction   reclaiming the space of deleted records
+
+The formats are in `core/block/pack_format.py` and `core/block/pack_index.py`.
+"""

@@ -1,0 +1,309 @@
+"""Appends records to one open pack per data directory, with group commit.
+
+One thread job runs at a time. It appends the records of all writers that arrived during the
+previous job, and then syncs once for all of them.
+
+A failed sync is never retried, because the kernel may have dropped the pages. Every record that was
+not synced before fails, and the next record starts a new pack.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import Executor
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, NamedTuple
+
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.pack_format import (
+    FOLDER,
+    ID_BYTES,
+    PACK_RECORDS_MAX,
+    Location,
+    Record,
+    encode_header,
+    pack_path,
+)
+from garage_lite.core.block.pack_index import PackState
+from garage_lite.core.block.space import PAGE_BYTES
+from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS
+from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
+from garage_lite.core.disk.pack.blocking_io import PackIo
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import MIB
+from garage_lite.core.ports import Buffer, Entropy, File, OpenMode
+
+log = logging.getLogger(__name__)
+
+CACHED_BYTES_MAX: Final = 32 * MIB
+"""How much of large uploads is left in the page cache, since they are often read back at once. More
+would evict metadata from the memory of a small board."""
+_LARGE_BYTES: Final = MIB // 2
+_ZEROS: Final = memoryview(bytes(PAGE_BYTES))
+
+
+@dataclass(eq=False, slots=True)
+class OpenPack:
+    """A pack of this run that is not sealed yet."""
+
+    id: bytes
+    directory: BlockDirectory
+    size: int = 0
+    synced: int = 0
+    records: int = 0
+    file: File | None = None
+    """Open only while there are unsynced records."""
+    error: OSError | None = None
+    """Why the records after `synced` were lost."""
+    is_named: bool = False
+    """Whether its directory entry is durable."""
+    is_retired: bool = False
+    """Whether it takes no more records."""
+    has_garbage: bool = False
+    """Whether a record was given up since compaction was last requested."""
+    unresolved: dict[int, None] = field(default_factory=dict)
+    """The offsets of records that are neither durably indexed nor given up, in ascending order."""
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    """Guards `unresolved`."""
+
+    def state(self, indexing: Collection[int] = ()) -> PackState:
+        """Return the state to write together with the locations of the records at `indexing`."""
+        with self.lock:
+            first = next((at for at in self.unresolved if at not in indexing), self.synced)
+            return PackState(min(first, self.synced))
+
+
+class Appended(NamedTuple):
+    record: Record
+    pack: OpenPack
+
+    def resolve(self) -> None:
+        with self.pack.lock:
+            self.pack.unresolved.pop(self.record.location.offset, None)
+
+
+class _Job(NamedTuple):
+    run: Callable[[], None]
+    sync: bool
+    durable: bool
+    done: asyncio.Future[None]
+
+
+class PackAppender:
+    """The writer of all packs of a node."""
+
+    def __init__(
+        self, io: PackIo, entropy: Entropy, pool: Executor, *, fsync: bool, pack_bytes: int
+    ) -> None:
+        self.open_packs: dict[bytes, OpenPack] = {}
+        self._io = io
+        self._files = io.files
+        self._entropy = entropy
+        self._pool = pool
+        self._fsync = fsync
+        self._pack_bytes = pack_bytes
+        self._active: dict[bytes, OpenPack] = {}
+        """The pack that takes new records, by directory id."""
+        self._unsynced: list[OpenPack] = []
+        self._with_folder: set[bytes] = set()
+        """The ids of the directories whose pack folder is known to be durable."""
+        self._cached: deque[tuple[str, int, int]] = deque()
+        self._cached_bytes = 0
+        self._waiting: list[_Job] = []
+        """Bounded by the writers' memory budgets."""
+        self._is_running = False
+
+    # --- on the event loop
+
+    def submit(
+        self, run: Callable[[], None], *, sync: bool, durable: bool = False
+    ) -> asyncio.Future[None]:
+        """Queue a blocking function that may call `append` or `retire`. Do not cancel the result.
+
+        With `sync`, each record so far is then either synced or lost, as its pack shows. `durable`
+        overrides `data_fsync = false`.
+        """
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_Job(run, sync, durable, done))
+        if not self._is_running:
+            self._is_running = True
+            asyncio.get_running_loop().call_soon(self._start)
+        return done
+
+    def _start(self) -> None:
+        jobs, self._waiting = self._waiting, []
+        self._is_running = bool(jobs)
+        if jobs:
+            running = asyncio.get_running_loop().run_in_executor(self._pool, self._run, jobs)
+            running.add_done_callback(partial(self._finish, jobs))
+
+    def _finish(self, jobs: list[_Job], running: asyncio.Future[list[Exception | None]]) -> None:
+        self._start()
+        failure = running.exception()
+        errors = [failure] * len(jobs) if failure else running.result()
+        for job, error in zip(jobs, errors, strict=True):
+            if error is None:
+                job.done.set_result(None)
+            else:
+                job.done.set_exception(error)
+
+    # --- in the thread job
+
+    def _run(self, jobs: Sequence[_Job]) -> list[Exception | None]:
+        errors: list[Exception | None] = []
+        for job in jobs:
+            try:
+                job.run()
+            except Exception as error:  # it is raised to this job's writer alone
+                errors.append(error)
+            else:
+                errors.append(None)
+        if any(job.sync for job in jobs):
+            packs, self._unsynced = self._unsynced, []
+            durable = self._fsync or any(job.durable for job in jobs)
+            for pack in packs:
+                self._sync(pack, durable)
+        return errors
+
+    def append(self, directory: BlockDirectory, block: BlockHash, stored: StoredBlock) -> Appended:
+        """Write a record without syncing it. The caller must `resolve` it. Raises OSError."""
+        try:
+            pack = self._open(directory)
+            location = Location(pack.id, pack.size, stored.size, stored.compressed)
+            record = Record(block, location)
+            self._write(pack, [encode_header(record), *stored.buffers])
+        except OSError as error:
+            _note_error(directory, error)
+            raise
+        with pack.lock:
+            pack.unresolved[location.offset] = None
+        pack.size, pack.records = location.end, pack.records + 1
+        if pack.size >= self._pack_bytes or pack.records >= PACK_RECORDS_MAX:
+            self.retire(pack)
+        return Appended(record, pack)
+
+    def retire(self, pack: OpenPack) -> None:
+        """Append no more records to a pack."""
+        if self._active.get(pack.directory.id) is pack:
+            del self._active[pack.directory.id]
+        pack.is_retired = True
+
+    def _open(self, directory: BlockDirectory) -> OpenPack:
+        pack = self._active.get(directory.id)
+        if pack is not None and pack.file is None:
+            try:
+                pack.file = self._reopen(pack)
+            except OSError as error:
+                log.warning("The pack %s takes no more blocks: %s", pack.id.hex(), error)
+                self.retire(pack)
+                pack = None
+            else:
+                self._unsynced.append(pack)
+        if pack is None:
+            if directory.id not in self._with_folder:
+                self._files.make_directory(f"{directory.path}/{FOLDER}")
+            id = self._entropy.token(ID_BYTES)
+            try:
+                file = self._files.open(pack_path(directory.path, id), OpenMode.CREATE)
+            except OSError:
+                self._with_folder.discard(directory.id)
+                raise
+            pack = self._active[directory.id] = self.open_packs[id] = OpenPack(id, directory)
+            pack.file = file
+            self._unsynced.append(pack)
+        return pack
+
+    def _reopen(self, pack: OpenPack) -> File:
+        path = pack_path(pack.directory.path, pack.id)
+        try:
+            if self._files.file_size(path) != pack.size:
+                raise OSError("its size was changed by another program")
+        except FileNotFoundError:
+            self._with_folder.discard(pack.directory.id)
+            raise
+        return self._files.open(path, OpenMode.UPDATE)
+
+    def _write(self, pack: OpenPack, buffers: Sequence[Buffer]) -> None:
+        """Write at the end of a pack. After an error, the pack is unchanged or failed."""
+        assert pack.file is not None
+        with self._io.changing(pack.id):
+            try:
+                pack.file.write_at(pack.size, buffers)
+            except OSError as error:
+                if error.errno not in NO_SPACE_ERRNOS or not _cut_back(pack.file, pack.size):
+                    self._fail(pack, error)
+                raise
+
+    def _sync(self, pack: OpenPack, durable: bool) -> None:
+        if pack.file is None:
+            return
+        try:
+            if padding := -pack.size % PAGE_BYTES:
+                self._write(pack, [_ZEROS[:padding]])
+                pack.size += padding
+            if durable:
+                pack.file.sync()
+                self._sync_name(pack)
+            file, pack.file = pack.file, None
+            file.close()
+        except OSError as error:
+            _note_error(pack.directory, error)
+            with self._io.changing(pack.id):
+                self._fail(pack, error)
+            return
+        if durable and pack.size - pack.synced >= _LARGE_BYTES:
+            self._limit_cache(pack)
+        pack.synced = pack.size
+        pack.directory.write_error = None
+
+    def _sync_name(self, pack: OpenPack) -> None:
+        directory = pack.directory
+        if pack.is_named:
+            return
+        self._files.sync_directory(f"{directory.path}/{FOLDER}")
+        if directory.id not in self._with_folder:
+            self._files.sync_directory(directory.path)
+            self._with_folder.add(directory.id)
+        pack.is_named = True
+
+    def _fail(self, pack: OpenPack, error: OSError) -> None:
+        """Give up the unsynced records. A rescan must not find them in the page cache."""
+        pack.error = error
+        self.retire(pack)
+        if pack.file is not None:
+            try:
+                with closing(pack.file):
+                    pack.file.truncate(pack.synced)
+            except OSError as second:
+                log.warning("The pack %s could not be cut back: %s", pack.id.hex(), second)
+        pack.file = None
+
+    def _limit_cache(self, pack: OpenPack) -> None:
+        length = pack.size - pack.synced
+        self._cached.append((pack_path(pack.directory.path, pack.id), pack.synced, length))
+        self._cached_bytes += length
+        while self._cached_bytes > CACHED_BYTES_MAX:
+            path, offset, length = self._cached.popleft()
+            self._cached_bytes -= length
+            with suppress(OSError):  # only a hint, and the pack may have been removed
+                self._files.uncache(path, offset, length)
+
+
+def _cut_back(file: File, size: int) -> bool:
+    """Remove a partly written record, and return whether that succeeded."""
+    try:
+        file.truncate(size)
+    except OSError:
+        return False
+    return True
+
+
+def _note_error(directory: BlockDirectory, error: OSError) -> None:
+    if error.errno in DISK_ERRNOS:
+        directory.write_error = error.strerror

@@ -1,0 +1,169 @@
+"""Blocking operations on pack files, except for appending. OSError propagates.
+
+The index does not say in which data directory a pack is, so packs can be moved between directories
+while the node is stopped. No file is kept open, so a pack that has vanished is noticed at once.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, suppress
+from typing import Final
+
+from garage_lite.core.block.format import LEAVES_PER_FOLDER, BlockName
+from garage_lite.core.block.pack_format import (
+    FOLDER,
+    HEADER_BYTES,
+    Record,
+    encode_header,
+    pack_path,
+    parse_pack_name,
+    whole_pages,
+)
+from garage_lite.core.block.space import allocated_bytes
+from garage_lite.core.disk.block.blocking_io import BlockCopy
+from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
+from garage_lite.core.disk.block.usage import BlockUsage
+from garage_lite.core.ports import Files, OpenMode
+
+_REMEMBERED_MAX: Final = 4096
+_NO_HOLES: Final = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, *NO_SPACE_ERRNOS})
+"""Errors with which a file system declines to punch a hole. Compaction then rewrites the pack."""
+
+
+def list_packs(files: Files, directory: str) -> list[bytes]:
+    """Return the ids of the packs in a data directory."""
+    try:
+        names = files.names(f"{directory}/{FOLDER}")
+    except FileNotFoundError:
+        return []
+    return [pack for pack in map(parse_pack_name, names) if pack is not None]
+
+
+class PackIo:
+    """The packs in several data directories. The methods may be called from several threads."""
+
+    def __init__(self, files: Files, directories: Sequence[BlockDirectory]) -> None:
+        self.files = files
+        self.directories = directories
+        self.usage = BlockUsage()
+        """Counts packs by the first bytes of their ids, as it counts blocks by their hashes."""
+        self._last_seen: dict[bytes, BlockDirectory] = {}
+
+    # --- lookup
+
+    def directory_of(self, pack: bytes) -> BlockDirectory:
+        """Return the directory that has a pack, or any directory if none has it."""
+        if len(self.directories) == 1:
+            return self.directories[0]
+        known = self._last_seen.get(pack)
+        for directory in (known, *self.directories) if known else self.directories:
+            if self.files.exists(pack_path(directory.path, pack)):
+                if len(self._last_seen) >= _REMEMBERED_MAX:
+                    self._last_seen.clear()
+                self._last_seen[pack] = directory
+                return directory
+        return self.directories[0]
+
+    def path_of(self, pack: bytes) -> str:
+        return pack_path(self.directory_of(pack).path, pack)
+
+    def copy_of(self, record: Record) -> BlockCopy:
+        block, at = record
+        name = BlockName(block, at.compressed, at.quarantined)
+        return BlockCopy(self.directory_of(at.pack), name, at)
+
+    def size(self, pack: bytes) -> int | None:
+        """Return the length of a pack, or None if it is missing."""
+        try:
+            return self.files.file_size(self.path_of(pack))
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+
+    def allocated(self, pack: bytes) -> int:
+        """Return the bytes that a pack takes on disk, except any that XFS reserves past its end."""
+        path = self.path_of(pack)
+        try:
+            size = allocated_bytes(self.files.file_size(path))
+            return min(self.files.allocated_bytes(path), size)
+        except FileNotFoundError:
+            return 0
+
+    def all_packs(self) -> set[bytes]:
+        return {pack for each in self.directories for pack in list_packs(self.files, each.path)}
+
+    # --- reading
+
+    def read_cached(self, record: Record) -> bytes | None:
+        """Return a stored block, unverified, if that needs no access to the disk."""
+        at = record.location
+        with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
+            return file.read_cached(at.start, at.length)
+
+    def has_valid_header(self, record: Record) -> bool:
+        at = record.location
+        with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
+            return file.read_at(at.offset, HEADER_BYTES) == encode_header(record)
+
+    # --- freeing space. None of it needs to be durable.
+
+    def punch(self, pack: bytes, ranges: Iterable[tuple[int, int]]) -> None:
+        """Free the whole pages within each range [start, end), if the file system can."""
+        holes = [hole for start, end in ranges if (hole := whole_pages(start, end))[1]]
+        if not holes or self.directory_of(pack).read_only:
+            return
+        try:
+            file = self.files.open(self.path_of(pack), OpenMode.UPDATE)
+            with closing(file), self.changing(pack):
+                for offset, length in holes:
+                    file.punch_hole(offset, length)
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            if error.errno not in _NO_HOLES:
+                raise
+
+    def truncate(self, pack: bytes, size: int) -> None:
+        """Cut off what a pack has beyond `size`."""
+        file = self.files.open(self.path_of(pack), OpenMode.UPDATE)
+        with closing(file), self.changing(pack):
+            if file.size() > size:
+                file.truncate(size)
+
+    def remove(self, pack: bytes) -> None:
+        """Remove a pack durably, so that its records do not return after a power cut."""
+        directory = self.directory_of(pack).path
+        with self.changing(pack), suppress(FileNotFoundError):
+            self.files.remove(pack_path(directory, pack))
+        self.files.sync_directory(f"{directory}/{FOLDER}")
+
+    # --- counting
+
+    def changing(self, pack: bytes) -> AbstractContextManager[None]:
+        """Return the context in which a pack may be changed."""
+        return self.usage.changing(_leaf_of(pack), lambda: self.allocated(pack))
+
+    def recount(self, folder: int) -> None:
+        """Measure the packs whose ids begin with the byte `folder`."""
+        by_leaf: dict[int, list[bytes]] = {}
+
+        def leaves() -> Iterator[int]:
+            by_leaf.clear()
+            for pack in self.all_packs():
+                if _leaf_of(pack) // LEAVES_PER_FOLDER == folder:
+                    by_leaf.setdefault(_leaf_of(pack), []).append(pack)
+            return iter(by_leaf)
+
+        def measure(leaf: int) -> int:
+            if leaf not in by_leaf:  # a pack was created meanwhile
+                leaves()
+            return sum(map(self.allocated, by_leaf.get(leaf, ())))
+
+        self.usage.begin_recount(folder, leaves)
+        while not self.usage.continue_recount(measure):
+            pass
+
+
+def _leaf_of(pack: bytes) -> int:
+    return int.from_bytes(pack[:2], "big")

@@ -1,0 +1,138 @@
+"""Reads and changes the pack index (`core/block/pack_index.py`) in the metadata store.
+
+Lookups see only durable rows. A record is destroyed only after the change that made it garbage is
+durable, so a reader that fails and finds the same location again has met real damage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from garage_lite.core.block.format import LEAVES, leaf_of
+from garage_lite.core.block.pack_format import Location, Record
+from garage_lite.core.block.pack_index import (
+    PackState,
+    decode_location,
+    decode_record,
+    encode_location,
+    garbage_row,
+    location_row,
+    record_row,
+    state_row,
+)
+from garage_lite.core.disk.replica import Replica
+from garage_lite.core.errors import DamagedRow
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.model.rowkeys import after_prefix, rest_of
+from garage_lite.core.ports import Clock
+from garage_lite.core.table.schema import Change, Update, View
+
+ROWS_MAX: Final = 512
+"""Maximum number of records or packs that one WAL record changes."""
+OFFSET_MAX: Final = 2**32 - 1
+
+
+def set_location(record: Record) -> Update:
+    return Update(location_row(record.block), encode_location(record.location))
+
+
+def set_state(pack: bytes, state: PackState) -> Update:
+    return Update(state_row(pack), state.encode())
+
+
+def request_compaction(pack: bytes, now_us: int) -> Update:
+    return Update(garbage_row(pack), str(now_us).encode())
+
+
+def seal(pack: bytes, size: int, now_us: int) -> list[Change]:
+    return [set_state(pack, PackState(size, sealed=True)), request_compaction(pack, now_us)]
+
+
+class PackIndex:
+    """The index of this node's packs. Every method may raise StorageFailed."""
+
+    def __init__(self, replica: Replica, clock: Clock) -> None:
+        self.clock = clock
+        self.is_damaged = False
+        """Set when a location could not be read, which calls for a rescan of all packs."""
+        self._replica = replica
+
+    def location(self, block: BlockHash) -> Location | None:
+        return self._location(self._replica.durable, block)
+
+    def latest_location(self, block: BlockHash) -> Location | None:
+        """Return the location including changes that are not durable yet, for use in `update`."""
+        return self._location(self._replica.latest, block)
+
+    def _location(self, view: View, block: BlockHash) -> Location | None:
+        try:
+            value = view.get(location_row(block))
+        except DamagedRow:
+            self.is_damaged = True
+            return None
+        return None if value is None else decode_location(value)
+
+    def latest(self, key: bytes) -> bytes | None:
+        return self._replica.latest.get(key)
+
+    def state(self, pack: bytes) -> PackState:
+        value = self._replica.durable.get(state_row(pack))
+        return PackState() if value is None else PackState.decode(value)
+
+    def states(self) -> Iterator[tuple[bytes, PackState]]:
+        """Yield every pack that the index knows, in order."""
+        start = state_row(b"")
+        for keys, values in self._replica.durable.scan(start, after_prefix(start)):
+            yield from zip(map(rest_of, keys), map(PackState.decode, values), strict=True)
+
+    def next_garbage(self, after: bytes) -> tuple[bytes, bytes] | None:
+        """Return the first pack after `after` that awaits compaction, and the value of its row."""
+        start, end = garbage_row(after) + b"\0", after_prefix(garbage_row(b""))
+        for keys, values in self._replica.durable.scan(start, end):
+            if keys:
+                return rest_of(keys[0]), values[0]
+        return None
+
+    def records(self, pack: bytes, start: int = 0, end: int = OFFSET_MAX) -> Iterator[list[Record]]:
+        """Yield the live records that begin in [start, end), in order and in short lists."""
+        first, last = record_row(pack, start), record_row(pack, end)
+        for keys, values in self._replica.durable.scan(first, last):
+            yield [decode_record(key, value) for key, value in zip(keys, values, strict=True)]
+
+    def next_leaf(self, leaf: int) -> tuple[int, list[Record]] | None:
+        """Return the first value from `leaf` on of the first two bytes of a hash, and its blocks.
+
+        Damaged rows are skipped. The list may be empty.
+        """
+        if leaf >= LEAVES:
+            return None
+        start, end = location_row(leaf.to_bytes(2, "big")), after_prefix(location_row(b""))
+        found: list[Record] = []
+        try:
+            for keys, values in self._replica.durable.scan(start, end):
+                for key, value in zip(keys, values, strict=True):
+                    block = BlockHash(rest_of(key))
+                    if found and leaf_of(block) != leaf:
+                        return leaf, found
+                    leaf = leaf_of(block)
+                    found.append(Record(block, decode_location(value)))
+        except DamagedRow:
+            self.is_damaged = True
+            return leaf, found
+        return (leaf, found) if found else None
+
+    async def update(self, decide: Callable[[], Sequence[Change]]) -> None:
+        """Durably write the changes that `decide` returns. No other write comes between the two.
+
+        The write may use the space that a full disk reserves for deletions. Also raises DiskFull
+        and Unavailable.
+        """
+        changes: list[Change] = []
+        now_ms = self.clock.now_us() // 1000
+        await self._replica.apply(changes, now_ms, lambda: changes.extend(decide()), True)
+
+    async def write(self, changes: Sequence[Change]) -> None:
+        """Like `update`, for changes that do not depend on other rows."""
+        if changes:
+            await self._replica.apply(changes, self.clock.now_us() // 1000, None, True)

@@ -1,0 +1,187 @@
+"""Brings the index up to date with the packs on disk.
+
+At startup, every pack that the index does not know as sealed is scanned from the offset up to which
+it was indexed. After a crash that is the few records that were being written. With an older
+snapshot it is what was written or moved since, and with lost or damaged metadata it is everything.
+
+Every block that is found is indexed, since only the references can say whether it is needed. The
+scrub later deletes those that are not.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Sequence
+from contextlib import closing
+from functools import partial
+from typing import Final, NamedTuple
+
+from garage_lite.core.block.pack_format import FOLDER, Record
+from garage_lite.core.block.pack_index import PackState
+from garage_lite.core.block.space import allocated_bytes
+from garage_lite.core.disk.block.jobs import RunJob
+from garage_lite.core.disk.pack.blocking_io import PackIo
+from garage_lite.core.disk.pack.index import (
+    ROWS_MAX,
+    PackIndex,
+    request_compaction,
+    seal,
+    set_location,
+    set_state,
+)
+from garage_lite.core.disk.pack.scan import Finding, scan_pack
+from garage_lite.core.errors import DamagedRow
+from garage_lite.core.limits import MIB
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.table.schema import Change
+
+log = logging.getLogger(__name__)
+
+STEP_BYTES: Final = 16 * MIB
+
+
+class _Step(NamedTuple):
+    records: list[Record]
+    """The records that were found. Corrupt ones are marked as quarantined."""
+    end: int
+    is_last: bool
+    is_unreadable: bool
+
+
+class PackRescan:
+    """The packs that are waiting to be scanned. Methods raise StorageFailed and DiskFull."""
+
+    def __init__(self, io: PackIo, index: PackIndex, run: RunJob) -> None:
+        self.waiting: dict[bytes, int] = {}
+        """The offset at which to begin, by pack. No space of these packs may be freed."""
+        self.unreadable: set[bytes] = set()
+        """Packs that were not scanned completely. They are left alone until the next start."""
+        self._io = io
+        self._index = index
+        self._run = run
+        self._missing: list[bytes] = []
+        self._resetting: list[bytes] = []
+
+    def protects(self, pack: bytes) -> bool:
+        """Return whether a pack may have needed records that are not in the index."""
+        return pack in self.waiting or pack in self.unreadable
+
+    @property
+    def is_due(self) -> bool:
+        return bool(self.waiting or self._missing)
+
+    async def compare(self) -> None:
+        """Find the packs to scan, and those that are missing. Call it once, before any write."""
+        self.waiting = dict.fromkeys(sorted(await self._run(self._io.all_packs)), 0)
+        try:
+            for pack, state in self._index.states():
+                if pack not in self.waiting:
+                    self._missing.append(pack)
+                elif state.sealed:
+                    del self.waiting[pack]
+                else:
+                    self.waiting[pack] = state.indexed
+        except DamagedRow:
+            self._index.is_damaged = True
+
+    def scan_again(self, packs: Sequence[bytes]) -> None:
+        """Scan whole packs, which must not be open, because the index may have lost rows."""
+        self.waiting.update(dict.fromkeys(packs, 0))
+        self._resetting += packs
+
+    async def steps(self) -> AsyncIterator[int]:
+        """Scan the waiting packs, and yield the number of bytes after each short step."""
+        while self._resetting:  # so that the scan continues after a restart
+            packs = self._resetting[-ROWS_MAX:]
+            await self._index.write([set_state(pack, PackState()) for pack in packs])
+            del self._resetting[-ROWS_MAX:]
+        while self.waiting:
+            pack = next(iter(self.waiting))
+            async for scanned in self._scan(pack):
+                yield scanned
+            del self.waiting[pack]
+        while self._missing:
+            now_us = self._index.clock.now_us()
+            packs = self._missing[-ROWS_MAX:]
+            await self._index.write([request_compaction(pack, now_us) for pack in packs])
+            del self._missing[-ROWS_MAX:]
+
+    async def _scan(self, pack: bytes) -> AsyncIterator[int]:
+        offset = good_end = self.waiting[pack]
+        doubtful: list[Record] = []
+        """Corrupt records after the last good one. They are a torn tail unless one follows."""
+        is_last = False
+        while not is_last:
+            step = await self._run(partial(self._read_step, pack, offset))
+            found: list[Record] = []
+            for record in step.records:
+                doubtful.append(record)
+                if not record.location.quarantined or len(doubtful) >= ROWS_MAX:
+                    found, doubtful, good_end = found + doubtful, [], record.location.end
+            if step.is_unreadable and pack not in self.unreadable:
+                self.unreadable.add(pack)
+                log.error("Part of %s can't be read. Check its disk.", self._io.path_of(pack))
+            await self._index.update(partial(self._changes, pack, found, good_end))
+            yield step.end - offset
+            offset, is_last = step.end, step.is_last
+        if pack not in self.unreadable:
+            await self._seal(pack, good_end)
+
+    def _changes(self, pack: bytes, found: Sequence[Record], end: int) -> list[Change]:
+        """A verified record replaces any other location, which may be that of a deleted copy."""
+        changes: list[Change] = []
+        good = {record.block for record in found if not record.location.quarantined}
+        for record in found:
+            block, at = record
+            if not at.quarantined or not (block in good or self._index.latest_location(block)):
+                changes.append(set_location(record))
+        if pack not in self.unreadable:
+            changes.append(set_state(pack, PackState(end)))
+        return changes
+
+    async def _seal(self, pack: bytes, good_end: int) -> None:
+        """Cut off a torn tail. A record that was indexed before is damaged instead, and stays."""
+        try:
+            for records in self._index.records(pack, good_end):
+                good_end = max([good_end, *(record.location.end for record in records)])
+        except DamagedRow:
+            self.unreadable.add(pack)
+            return
+        size = await self._run(partial(self._cut_tail, pack, allocated_bytes(good_end)))
+        await self._index.write(seal(pack, size, self._index.clock.now_us()))
+
+    def _cut_tail(self, pack: bytes, end: int) -> int:
+        size = self._io.size(pack) or 0
+        if size <= end or self._io.directory_of(pack).read_only:
+            return size
+        try:
+            self._io.truncate(pack, end)
+        except OSError as error:
+            log.warning("%s keeps its incomplete end: %s", self._io.path_of(pack), error)
+            return size
+        return end
+
+    def _read_step(self, pack: bytes, offset: int) -> _Step:
+        records: list[Record] = []
+        end, is_unreadable = offset, False
+        directory, files = self._io.directory_of(pack), self._io.files
+        directory.check_mounted()
+        try:
+            with closing(files.open(self._io.path_of(pack), OpenMode.READ)) as file:
+                if not directory.read_only:
+                    # After a kill, the pack may be only in the page cache.
+                    file.sync()
+                    files.sync_directory(f"{directory.path}/{FOLDER}")
+                    files.sync_directory(directory.path)
+                for finding, end, record in scan_pack(file, pack, offset):
+                    is_unreadable |= finding is Finding.UNREADABLE
+                    if record is not None:
+                        at = record.location._replace(quarantined=finding is Finding.CORRUPT)
+                        records.append(Record(record.block, at))
+                    if end - offset >= STEP_BYTES or len(records) >= ROWS_MAX:
+                        return _Step(records, end, False, is_unreadable)
+        except FileNotFoundError:
+            pass  # compaction removes its rows
+        except OSError:
+            is_unreadable = True
+        return _Step(records, end, True, is_unreadable)

@@ -1,0 +1,95 @@
+"""Reads the records of a pack without the index. The functions block."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum
+from typing import Final, NamedTuple
+
+import zstandard
+
+from garage_lite.core.block.format import BlockName, content
+from garage_lite.core.block.pack_format import (
+    HEADER_BYTES,
+    MAGIC,
+    Record,
+    decode_header,
+    whole_pages,
+)
+from garage_lite.core.block.space import PAGE_BYTES
+from garage_lite.core.errors import BlockCorrupt
+from garage_lite.core.limits import KIB
+from garage_lite.core.ports import File
+
+_SEARCH_BYTES_MAX: Final = 512 * KIB
+
+
+class Finding(Enum):
+    GOOD = "good"
+    CORRUPT = "corrupt"
+    """The header is valid, but the block does not match its hash: it is damaged or torn."""
+    NOTHING = "nothing"
+    """Padding, a hole, a deleted or incomplete record, or one whose header is damaged."""
+    UNREADABLE = "unreadable"
+    """The disk reported an error, or the record has a newer version."""
+
+
+class Stretch(NamedTuple):
+    """What a scan found up to the offset `end`. `record` is set for GOOD and CORRUPT."""
+
+    finding: Finding
+    end: int
+    record: Record | None = None
+
+
+def scan_pack(file: File, pack: bytes, offset: int = 0) -> Iterator[Stretch]:
+    """Yield consecutive stretches of bounded length, from `offset` to the end of the pack.
+
+    Every block is verified. A scan can be resumed at the `end` of any stretch.
+    """
+    size = file.size()
+    decompressor = zstandard.ZstdDecompressor()
+    window = 2 * PAGE_BYTES
+    while offset < size:
+        try:
+            record = decode_header(file.read_at(offset, HEADER_BYTES), pack, offset)
+            if record is None:
+                stretch = Stretch(Finding.NOTHING, _search(file, offset, window))
+                window = min(2 * window, _SEARCH_BYTES_MAX)
+            else:
+                stretch, window = _verify(file, record, decompressor), 2 * PAGE_BYTES
+        except (OSError, ValueError):
+            next_page = offset - offset % PAGE_BYTES + PAGE_BYTES
+            stretch, window = Stretch(Finding.UNREADABLE, next_page), 0
+        offset = min(stretch.end, size)
+        yield stretch._replace(end=offset)
+
+
+def _search(file: File, offset: int, window: int) -> int:
+    """Return the next offset after `offset` at which a header may begin.
+
+    If `window` bytes cannot be read, only the rest of the page is searched.
+    """
+    rest_of_page = PAGE_BYTES - offset % PAGE_BYTES
+    try:
+        data = file.read_at(offset, max(window, PAGE_BYTES) + len(MAGIC))
+    except OSError:
+        data = file.read_at(offset, rest_of_page)
+    found = data.find(MAGIC, 1)
+    return offset + (found if found > 0 else max(len(data) - len(MAGIC) + 1, 1))
+
+
+def _verify(file: File, record: Record, decompressor: zstandard.ZstdDecompressor) -> Stretch:
+    block, at = record
+    try:
+        stored = file.read_at(at.start, at.length)
+        content(BlockName(block, at.compressed), stored, decompressor)
+    except OSError:
+        return Stretch(Finding.UNREADABLE, at.end)
+    except BlockCorrupt:
+        offset, length = whole_pages(at.start, at.end)
+        zeros = stored.count(0, offset - at.start, offset - at.start + length)
+        if len(stored) < at.length or (length and zeros == length):
+            return Stretch(Finding.NOTHING, at.end)
+        return Stretch(Finding.CORRUPT, at.end, record)
+    return Stretch(Finding.GOOD, at.end, record)

@@ -1,0 +1,108 @@
+"""Moves the blocks that have a file each, as release 1225d80 stored them, into packs.
+
+The job keeps no state: the files that are left are its queue, so it continues after a restart.
+Files in read-only directories, and quarantined or unreadable ones, stay where they are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from typing import Final
+
+from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.pack.compaction import STEP_BYTES
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.workers.runtime.runner import (
+    DONE,
+    IDLE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
+from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
+
+log = logging.getLogger(__name__)
+
+STEP_FILES_MAX: Final = 64
+POLL_SECONDS: Final = 5.0
+
+
+class ConversionWorker:
+    """Converts a few files per step, at the pace of the scrub."""
+
+    name = "Pack conversion worker"
+
+    def __init__(self, store: BlockStore, blocks: PackedBlocks, variables: LiveVariables) -> None:
+        self._store = store
+        self._blocks = blocks
+        self._variables = variables
+        self._pace = Tranquilizer()
+        self._steps: AsyncIterator[None] | None = None
+        self._converted = 0
+
+    async def work(self) -> StepResult:
+        # A copy of the data directory could miss a block that moves.
+        if not self._blocks.writes_packs or self._store.leases.holds_all_blocks:
+            return IDLE
+        clock = self._store.clock
+        begun_us = clock.monotonic_us()
+        steps, self._steps = self._steps or self._convert_all(), None  # an error starts anew
+        try:
+            await anext(steps)
+        except StopAsyncIteration:
+            await self._blocks.finish_conversion()
+            if self._converted:
+                log.info("Moved %d block files into packs.", self._converted)
+            return DONE
+        self._steps = steps
+        took_us = clock.monotonic_us() - begun_us
+        rest_us = self._pace.rest_us(took_us, self._variables[SCRUB_TRANQUILITY])
+        return StepResult(WorkerState.THROTTLED, rest_us)
+
+    async def _convert_all(self) -> AsyncIterator[None]:
+        for directory in self._blocks.directories:
+            batch: list[BlockCopy] = []
+            size = 0
+            async for copy in self._files_in(directory):
+                batch.append(copy)
+                size += self._blocks.stored_size(copy.name.block) or 0
+                if size >= STEP_BYTES or len(batch) >= STEP_FILES_MAX:
+                    self._converted += await self._blocks.convert(directory, batch)
+                    batch, size = [], 0
+                    yield
+            if batch:
+                self._converted += await self._blocks.convert(directory, batch)
+                yield
+
+    async def _files_in(self, directory: BlockDirectory) -> AsyncIterator[BlockCopy]:
+        leaf = 0
+        while directory.writable:
+            try:
+                found = await self._blocks.next_single_files(directory, leaf)
+            except UnreadableFolder as error:
+                log.warning("Not converted: %s", error.message)
+                leaf = error.leaf + 1
+                continue
+            if found is None:
+                return
+            number, copies = found
+            leaf = number + 1
+            if not copies:
+                await self._blocks.remove_empty_leaf(directory, number)
+            for copy in copies:
+                if not copy.name.corrupted:
+                    yield copy
+
+    async def wait(self) -> None:
+        await asyncio.sleep(POLL_SECONDS)
+
+    def progress(self) -> WorkerProgress:
+        lines = [f"{self._converted} block files moved into packs"]
+        if not self._blocks.writes_packs:
+            lines.append("waiting until the update is final")
+        return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)

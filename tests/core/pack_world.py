@@ -1,0 +1,59 @@
+"""A pack store with its real metadata store, on a real or a simulated disk."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+
+from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.disk.block.files import BlockOptions
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.disk.replica import Replica
+from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.system import SystemClock, SystemEntropy
+
+
+@asynccontextmanager
+async def packed_blocks(
+    files, root, *, names=("data",), packs=True, clock=None, entropy=None, **options
+):
+    """Open the store in `root`/meta and the data directories `root`/NAME."""
+    clock, entropy = clock or SystemClock(), entropy or SystemEntropy()
+    settings = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=256 * 1024)
+    metadata = await MetadataStore.open(files, f"{root}/meta", clock, entropy, settings)
+    try:
+        replica = Replica(metadata)
+        store = await PackedBlocks.open_with_index(
+            files,
+            [DataDirectory(f"{root}/{name}", 1) for name in names],
+            NodeState(replica, clock),
+            PackIndex(replica, clock),
+            entropy,
+            BlockOptions(**{"reserve_bytes": 0, **options}),
+        )
+        try:
+            if packs:
+                await store.enable_packs()
+            yield store
+        finally:
+            await store.close()
+    finally:
+        await metadata.close()
+
+
+async def maintain(store):
+    """Do what the pack worker does, until nothing is left to do."""
+    for _ in range(20):
+        async for _ in store.rescan.steps():
+            pass
+        await store.compaction.update_open_packs()
+        found = store.index.next_garbage(b"")
+        if found is None:
+            return
+        while found is not None:
+            async for _ in store.compaction.compact(*found):
+                pass
+            found = store.index.next_garbage(found[0])
+    raise AssertionError("compaction does not come to an end")
