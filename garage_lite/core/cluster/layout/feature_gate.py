@@ -11,7 +11,8 @@ answer. The gate only stops new uses of a feature. It does not protect what is a
 it learns of a downgrade only when the downgraded node connects to this one.
 
 A node whose update is not final may go back to its old version by itself. It publishes that as a
-fact, and features that store something new wait until no node does (`may_store`).
+fact, and features that store something new wait until no node does (`may_store`). Such a node's
+level is not saved, because a restart of this node would forget the fact.
 
     "feature levels" = [1, [node, level], ...]      in the node's local state
 """
@@ -58,6 +59,7 @@ class FeatureGate:
         self._peers = peers
         self._state = state
         self._known = _load(state) | {layout.node: FEATURE_LEVEL}
+        self._saved: dict[NodeId, int] | None = None
         self._unsaved = False
         self._saver: asyncio.Task[None] | None = None
         self._closed = False
@@ -142,15 +144,18 @@ class FeatureGate:
                 await asyncio.sleep(RETRY_SECONDS)
 
     async def _save(self) -> bool:
-        """Save the current levels and return whether that succeeded. A failure is logged."""
-        saving = dict(self._known)
+        """Save the current levels and return whether all were saved. A failure is logged."""
+        known = dict(self._known)
+        saving = {node: level for node, level in known.items() if not self.is_on_trial(node)}
         try:
-            await self._state.set(STATE_NAME, encode(TAG, sorted(saving.items())))
+            if saving != self._saved:
+                self._saved = None  # A write that fails or is cancelled may still take effect.
+                await self._state.set(STATE_NAME, encode(TAG, sorted(saving.items())))
         except GarageLiteError as error:
             log.warning("The feature levels of the peers could not be saved: %s", error)
             return False
-        self._unsaved = self._known != saving
-        return True
+        self._saved, self._unsaved = saving, self._known != saving
+        return saving == known
 
 
 def _load(state: StateStore) -> dict[NodeId, int]:

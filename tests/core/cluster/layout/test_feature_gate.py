@@ -126,6 +126,20 @@ async def test_nothing_new_is_stored_while_a_node_can_roll_back(w: World) -> Non
         assert w.gate.may_store(FEATURE) is (on_trial is w.c), "only the layout's nodes count"
 
 
+@pytest.mark.parametrize("ends", [False, True])
+async def test_a_level_is_saved_only_after_the_trial(w: World, ends: bool) -> None:
+    await w.apply({w.a: STORAGE, w.b: STORAGE})
+    on_trial = {w.b.id}
+    w.gate.is_on_trial = on_trial.__contains__
+    await w.connect(w.b)
+    await until(lambda: w.a.kept.get(STATE_NAME))
+    if ends:
+        on_trial.clear()
+    await w.b.stop()
+    await w.restart()
+    assert w.gate.may_store(FEATURE) is ends
+
+
 @pytest.mark.parametrize("peer_dials", [False, True])
 async def test_an_upgrade_raises_the_level_and_a_rollback_lowers_it(
     w: World, peer_dials: bool
