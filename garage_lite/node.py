@@ -70,6 +70,7 @@ from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.wire.features import Feature
+from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers
@@ -165,6 +166,9 @@ async def running_node(
         block_files = await _open_blocks(config, platform, metadata, replica, state, layout)
         stop.push_async_callback(block_files.close)
         _connect_space(block_files.space, replica, metadata, features)
+        await stop.enter_async_context(
+            upgrading_format(metadata, block_files.enable_packs, platform.update_final)
+        )
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         gossip = LayoutGossip(layout, cluster)
         tables = build_tables(
@@ -421,11 +425,9 @@ async def _open_blocks(
     )
     index = PackIndex(replica, platform.clock)
     index.is_damaged = bool(metadata.status().damage)
-    blocks = await PackedBlocks.open_with_index(
+    return await PackedBlocks.open_with_index(
         platform.files, config.data_dir, state, index, platform.entropy, options
     )
-    await blocks.enable_packs()
-    return blocks
 
 
 def _connect_space(

@@ -77,6 +77,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/backup/test_commands.py",
         "tests/backup/test_manual.py",
         "tests/backup/test_released_data.py",
+        "tests/release/test_update_trial.py",
         "tests/updates/test_update.py",
         "tests/updates/test_console.py::test_it_takes_a_signed_file_and_the_password",
         "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",

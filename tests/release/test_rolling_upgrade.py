@@ -33,10 +33,8 @@ ENABLE_VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></Version
 REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
 
 
-@pytest.fixture(params=RELEASES)
-def released_tree(request, tmp_path):
-    """A directory with the package of a release, taken from the git history."""
-    commit = request.param
+def extract_release(commit, directory):
+    """Return a new subdirectory with the package of a release, taken from the git history."""
     git = ["git", "-C", str(ROOT)]
     give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
     if shutil.which("git") is None:
@@ -46,8 +44,13 @@ def released_tree(request, tmp_path):
         give_up(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
     data = subprocess.check_output([*git, "archive", commit, "garage_lite"])
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-        extract(archive, tmp_path / commit)
-    return tmp_path / commit
+        extract(archive, directory / commit)
+    return directory / commit
+
+
+@pytest.fixture(params=RELEASES)
+def released_tree(request, tmp_path):
+    return extract_release(request.param, tmp_path)
 
 
 @pytest.fixture

@@ -55,7 +55,8 @@ if status == 86 and "GARAGE_LITE_LAUNCHER" not in os.environ:
     os.environ.pop(ours, None)
     os.execv(path, sys.argv)
 if status < 0:
-    signal.signal(-status, signal.SIG_DFL)
+    if -status != signal.SIGKILL:
+        signal.signal(-status, signal.SIG_DFL)
     os.kill(os.getpid(), -status)
 sys.exit(status)
 """

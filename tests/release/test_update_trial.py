@@ -1,0 +1,267 @@
+"""A single-file program of a release, with its own launcher, is updated to this tree."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import time
+from contextlib import closing
+
+import pytest
+
+import release as signing
+from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.doctor import examine
+from garage_lite.core.findings import Findings
+from garage_lite.core.lsm.manifest import FORMAT, decode_manifest
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import Table, timestamp_of
+from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.updates.plan import UpdateRecord, UpdateStage, decode, encode
+from garage_lite.updates.program import own_architecture
+from selftest import family
+from tests.clients.conftest import Site, boto_client
+from tests.cluster.processes import ProcessCluster, is_settled
+from tests.e2e.browser import PASSWORD
+from tests.e2e.client import Client
+from tests.process import READY_SECONDS_MAX
+from tests.release.dataset import MIB, noise
+from tests.release.nodes import LOOPBACK, RPC_SECRET
+from tests.release.test_rolling_upgrade import extract_release
+from tests.updates.programs import HOLD, KEY, NEW, OLD, QUICK, make_program
+from tests.updates.test_console import Box
+from tests.updates.test_rolling import Member
+
+pytestmark = pytest.mark.timeout(600)
+RELEASE = "1225d80"
+"""The release with data format 1."""
+NAME = f"garage-lite-{NEW}-{own_architecture()}"
+
+
+@pytest.fixture(scope="module")
+def programs(tmp_path_factory):
+    """A folder with the released program, and with this tree signed as the next release."""
+    folder = tmp_path_factory.mktemp("programs")
+    steady = "        if self._hear(STEADY_SECONDS)"
+    changes = [*QUICK["updates/launcher.py"], (steady, HOLD.format("_hear") + steady)]
+    tree = extract_release(RELEASE, folder)
+    make_program(folder / "old", OLD, {"updates/launching.py": changes}, tree=tree)
+    key = folder / "key"
+    key.touch(0o600)
+    key.write_text(bytes(KEY).hex())
+    made = signing.sign_files([make_program(folder / NAME, NEW)], key, NEW, since=OLD)
+    signing.sign_no_way_back(made[0], key)
+    return folder
+
+
+class Node(Box):
+    """A node that remembers the objects that were written to it."""
+
+    def set_up(self):
+        self.start()
+        self.lay_out()
+        self.create_bucket(self.create_key("test"))
+
+    def create_bucket(self, key):
+        self.site, self.objects = Site(self.endpoint, key), {}
+        with closing(boto_client(self.site)) as s3:
+            s3.create_bucket(Bucket="photos")
+        self.write("released")
+
+    def write(self, prefix):
+        with closing(boto_client(self.site)) as s3:
+            for size in (100, 8000, 200_000, 3 * MIB):
+                name = f"{prefix}/{size}"
+                self.objects[name] = noise(name, size)
+                s3.put_object(Bucket="photos", Key=name, Body=self.objects[name])
+            s3.put_object(Bucket="photos", Key="deleted", Body=noise(prefix, 9000))
+            s3.delete_object(Bucket="photos", Key="deleted")
+            target = {"Bucket": "photos", "Key": f"{prefix}/multipart"}
+            body = self.objects[target["Key"]] = noise(prefix, 70_000)
+            target["UploadId"] = s3.create_multipart_upload(**target)["UploadId"]
+            etag = s3.upload_part(**target, PartNumber=1, Body=body)["ETag"]
+            parts = {"Parts": [{"PartNumber": 1, "ETag": etag}]}
+            s3.complete_multipart_upload(**target, MultipartUpload=parts)
+
+    def check(self):
+        with closing(boto_client(self.site)) as s3:
+            for name, body in self.objects.items():
+                assert s3.get_object(Bucket="photos", Key=name)["Body"].read() == body, name
+
+    def formats(self):
+        """Return the formats in the metadata manifest and in the data directory's marker."""
+        manifest = decode_manifest((self.directory / "meta/metalog/manifest").read_bytes())
+        marker = (self.directory / "data" / MARKER_NAME).read_text()
+        return manifest.format, int(marker.split("\nformat ")[1].split()[0])
+
+    def record(self):
+        return decode((self.directory / "garage-lite.update").read_bytes())
+
+    def until(self, condition):
+        deadline = time.monotonic() + READY_SECONDS_MAX
+        while not condition():
+            assert time.monotonic() < deadline, self.log_tail()
+            time.sleep(0.05)
+
+
+class ClusterMember(Member, Node):
+    """A node of a cluster."""
+
+
+@pytest.fixture
+def node(programs, tmp_path):
+    node = Node(tmp_path)
+    node.install(programs / "old")
+    try:
+        node.set_up()
+        yield node
+    finally:
+        node.kill()
+
+
+def stage(node, programs):
+    """Stop the node and install the update, so that the next start is a trial."""
+    node.stop()
+    said = node.update("--no-way-back", str(programs / f"{NAME}.update"))
+    assert said.status == 0 and "Its next start tries" in said.text, said
+
+
+def contents(directory):
+    files = [path for path in directory.rglob("*") if path.is_file() and path.name != "lock"]
+    return {path: path.read_bytes() for path in files}
+
+
+def multipart_versions(node):
+    """Return the multipart versions in the metadata of a stopped node."""
+    store = str(node.directory / "meta/metalog")
+    with closing(examine(LocalFiles(), store, SUFFIX_BYTES, bytes(16), Findings())) as found:
+        batches = found.scan(bytes([Table.OBJECT]), bytes([Table.OBJECT + 1]))
+        rows = [row for batch in batches for row in zip(*batch, strict=True)]
+    versions = [ObjectVersion.decode(timestamp_of(key), value) for key, value in rows]
+    return [version for version in versions if version.kind is VersionKind.MULTIPART]
+
+
+def refusal(node, programs):
+    """Start the released program, which must fail, and return what it prints."""
+    command = [programs / "old", "-c", node.config, "server"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=READY_SECONDS_MAX)
+    assert done.returncode == 1 and "Traceback" not in done.stderr, done.stderr
+    return done.stderr
+
+
+def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs):
+    node.hold_file.touch()
+    stage(node, programs)
+    for name, interrupt in (("signal", node.stop), ("power cut", node.kill)):
+        node.start()
+        assert node.running_version() == NEW
+        node.write(name)
+        interrupt()
+    node.start()
+    assert node.running_version() == NEW
+    node.write("crash")
+    node.cli("meta", "snapshot")
+    os.kill(family(node.process.pid)[-1], signal.SIGKILL)
+    node.until(lambda: node.record().stage is UpdateStage.FAILED)
+    assert node.running_version() == node.version() == OLD
+    assert node.formats() == (1, 1)
+    node.check()
+    node.write("afterwards")
+    node.stop()
+    node.cli("doctor", "--blocks")
+
+
+def test_the_format_waits_for_the_promotion_by_another_user(node, programs):
+    stage(node, programs)
+    (node.directory / "garage-lite.update").write_bytes(encode(UpdateRecord(NEW, by_command=True)))
+    node.start()
+    node.until(lambda: node.record().stage is UpdateStage.WORKS)
+    node.write("not promoted")
+    assert node.formats() == (1, 1)
+    assert "runs already" in node.update(str(programs / f"{NAME}.update")).text
+    node.until(lambda: node.formats() == (FORMAT, FORMAT))
+    node.write("promoted")
+    node.check()
+    node.stop()
+
+
+def test_the_console_updates_despite_a_reload_and_then_the_release_refuses(node, programs):
+    node.claim()
+    node.cli("meta", "snapshot")
+    console = Client(node)
+    refused = console.call("PUT", "/api/update", (programs / f"{NAME}.update").read_bytes())
+    assert refused.status == 400 and "--no-way-back" in refused.json["message"]
+    taken = console.call(
+        "PUT", "/api/update", (programs / f"{NAME}.no-way-back.update").read_bytes()
+    )
+    assert taken.status == 200, taken
+    node.hold_file.touch()
+    start = json.dumps({"version": NEW, "password": PASSWORD}).encode()
+    assert console.call("POST", "/api/update", start).status == 200
+    node.until(lambda: node.running_version() == NEW)
+    node.process.send_signal(signal.SIGHUP)
+    node.write("trial")
+    assert node.formats() == (1, 1)
+    node.hold_file.unlink()
+    node.until(lambda: node.formats() == (FORMAT, FORMAT))
+    assert node.version() == NEW and "A signal ended the trial" in node.log.read_text()
+    node.write("final")
+    node.check()
+    node.stop()
+
+    meta, data = node.directory / "meta", node.directory / "data"
+    before = contents(meta), contents(data)
+    assert "written by a newer version" in refusal(node, programs)
+    assert (contents(meta), contents(data)) == before
+    (snapshot,) = meta.glob("**/snapshots/*Z")
+    older = shutil.copytree(snapshot, node.directory / "snapshot")
+    shutil.rmtree(meta / "metalog")
+    older.rename(meta / "metalog")
+    assert "written by a newer version" in refusal(node, programs)
+    shutil.rmtree(meta)
+    assert "written by a newer version" in refusal(node, programs)
+    assert contents(data) == before[1]
+
+
+def test_a_program_that_is_replaced_by_hand_upgrades_before_it_serves(node, programs):
+    node.stop()
+    node.install(programs / NAME)
+    node.start()
+    assert node.formats() == (FORMAT, FORMAT)
+    node.check()
+    node.stop()
+
+
+def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(programs, tmp_path):
+    """Outside the consistent mode, feature level 2 changes how multipart uploads are stored."""
+    folders = [tmp_path / f"node{number}" for number in range(3)]
+    for folder in folders:
+        folder.mkdir()
+    cluster = ProcessCluster([ClusterMember(f, LOOPBACK, 3, secret=RPC_SECRET) for f in folders])
+    try:
+        first, _, last = cluster.nodes
+        for node in cluster.nodes:
+            node.install(programs / ("old" if node is last else NAME))
+            node.config.write_text(f'consistency_mode = "degraded"\n{node.config.read_text()}')
+        cluster.start()
+        cluster.until(lambda: all(map(is_settled, cluster.nodes)))
+        first.create_bucket(cluster.key)
+        last.site, last.objects = Site(last.endpoint, cluster.key), first.objects
+        last.hold_file.touch()
+        stage(last, programs)
+        last.start()
+        cluster.until(lambda: all(node.connections() == 2 for node in cluster.nodes))
+        first.write("through a peer")
+        last.write("through the node")
+        os.kill(family(last.process.pid)[-1], signal.SIGKILL)
+        last.until(lambda: last.record().stage is UpdateStage.FAILED)
+        assert last.running_version() == OLD and last.formats() == (1, 1)
+        cluster.until(lambda: last.connections() == 2)
+        last.check()
+        first.stop()
+        versions = multipart_versions(first)
+        assert [version.lists_by_etag for version in versions] == [False] * 3
+    finally:
+        cluster.stop()
