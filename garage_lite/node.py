@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.config import Config
+from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
@@ -140,7 +141,11 @@ class Node:
 
 @contextlib.asynccontextmanager
 async def running_node(
-    config: Config, key: NodeKey, platform: Platform, log_file_bytes: int = LOG_FILE_BYTES
+    config: Config,
+    key: NodeKey,
+    platform: Platform,
+    log_file_bytes: int = LOG_FILE_BYTES,
+    pack_bytes: int = PACK_BYTES,
 ) -> AsyncIterator[Node]:
     """Run a node without its listeners, that is, every layer below `web`.
 
@@ -163,7 +168,9 @@ async def running_node(
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
             _connect_trials(features, peers, platform.update_final)
-        block_files = await _open_blocks(config, platform, metadata, replica, state, layout)
+        block_files = await _open_blocks(
+            config, platform, metadata, replica, state, layout, pack_bytes
+        )
         stop.push_async_callback(block_files.close)
         _connect_space(block_files.space, replica, metadata, features)
         await stop.enter_async_context(
@@ -412,6 +419,7 @@ async def _open_blocks(
     replica: Replica,
     state: NodeState,
     layout: ClusterLayout,
+    pack_bytes: int,
 ) -> PackedBlocks:
     node = layout.node.hex()
     if is_alone(layout.history, layout.node):
@@ -422,6 +430,7 @@ async def _open_blocks(
         level=config.compression_level,
         node=node,
         reads_max=config.block_max_concurrent_reads,
+        pack_bytes=pack_bytes,
     )
     index = PackIndex(replica, platform.clock)
     index.is_damaged = bool(metadata.status().damage)

@@ -9,8 +9,8 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
+from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import without_blocks
-from tests.sim.harness.faults import block_paths
 from tests.sim.harness.history import Outcome
 from tests.sim.harness.simulation import Workload, simulate
 from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
@@ -157,7 +157,7 @@ def test_every_block_has_its_copies_when_no_node_is_catching_up_after_a_change()
         assert (await run.client("client", 0).put("key", of_size(run, 3))).outcome is Outcome.OK
         await asyncio.sleep(1)
         lacks.files.fail_if(None)
-        assert not block_paths(lacks)
+        assert not stored_blocks(lacks)
         run.cluster.nodes[2].kill(power=False)
         await change(run, (0, 1, 3))
         await skip(run, 0, allow=False)
@@ -177,6 +177,6 @@ def test_a_retired_node_is_drained_only_when_its_block_has_two_other_copies():
         assert (await run.client("client", 0).put("key", of_size(run, 3))).outcome is Outcome.OK
         await change(run, (0, 1, 3))
         await run.cluster.until(lambda: run.cluster.nodes[2].running.background.drain.empty, 600)
-        assert block_paths(run.cluster.nodes[0]) and block_paths(run.cluster.nodes[3])
+        assert stored_blocks(run.cluster.nodes[0]) and stored_blocks(run.cluster.nodes[3])
 
     play(drive, spare=1)

@@ -19,9 +19,9 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
 from tests.sim.cases.test_conditional import at, run_on
 from tests.sim.cases.test_long_links import put_many, within
+from tests.sim.harness.blocks import block_bytes, packs, stored_blocks
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.convergence import raw_rows
-from tests.sim.harness.faults import block_paths
 
 
 def queue_of(node: SimNode) -> ResyncQueue:
@@ -48,7 +48,7 @@ def test_small_blocks_are_fetched_side_by_side() -> None:
     async def test(cluster: Cluster) -> None:
         queue = await missed(cluster, 200, 4000)
         await within(25, cluster, lambda _: cluster.until(lambda: queue.durations.count() >= 200))
-        assert len(block_paths(cluster.nodes[2])) == 200
+        assert len(stored_blocks(cluster.nodes[2])) == 200
 
     run_on(test)
 
@@ -74,7 +74,7 @@ def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) 
             await at(cluster, number, lambda n: n.background.variables.set(RESYNC_BANDWIDTH, "5K"))
         await at(cluster, 2, lambda n: n.background.variables.set(RESYNC_WORKER_COUNT, workers))
         queue = await missed(cluster, 40, 15_000)
-        await cluster.until(lambda: len(block_paths(cluster.nodes[2])) == 40, 600)
+        await cluster.until(lambda: len(stored_blocks(cluster.nodes[2])) == 40, 600)
         assert queue.received > 30 and not queue.failed
 
     run_on(test)
@@ -89,8 +89,8 @@ def test_a_node_is_emptied_side_by_side() -> None:
             async with queue_of(old)._reading:
                 await cluster.change_layout(0, [0, 1, 3])
                 await asyncio.sleep(120)
-            await within(120, cluster, lambda _: cluster.until(lambda: not block_paths(old), 600))
-        assert len(block_paths(new)) == 200
+            await within(120, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600))
+        assert len(stored_blocks(new)) == 200
 
     run_on(test)
 
@@ -106,10 +106,10 @@ def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> N
         rows = cluster.network.hold(lambda node, called, _: called == HASHES)
         await cluster.change_layout(0, [0, 1, 3])
         await cluster.until(lambda: queue_of(old).durations.count() >= 10, 600)
-        assert (len(block_paths(old)), len(block_paths(new))) == (10, 0)
+        assert (len(stored_blocks(old)), len(stored_blocks(new))) == (10, 0)
         rows.let_go()
-        await cluster.until(lambda: not block_paths(old), 900)
-        assert len(block_paths(new)) == 10
+        await cluster.until(lambda: not block_bytes(old), 900)
+        assert len(stored_blocks(new)) == 10
 
     run_on(test)
 
@@ -122,7 +122,7 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
         hurt = cluster.nodes[2]
         await hurt.stop()
         marker = f"/node/data/{MARKER_NAME}"
-        for path in (*block_paths(hurt).values(), marker):
+        for path in (*packs(hurt.files), marker):
             hurt.files.remove(path)
         hurt.files.open(marker, OpenMode.CREATE).close()
         if interrupted:
@@ -131,7 +131,7 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
                 await hurt.start()
                 await hurt.stop()
         await hurt.start()
-        await cluster.until(lambda: len(block_paths(hurt)) == 10, 900)
+        await cluster.until(lambda: len(stored_blocks(hurt)) == 10, 900)
         await asyncio.sleep(10)
         await hurt.stop()
         await hurt.start()
@@ -162,7 +162,7 @@ def test_a_new_node_says_that_it_catches_up_until_it_has_all(size: int) -> None:
         assert behind() == [3]
         rows.let_go()
         await cluster.until(lambda: not behind(), 900)
-        assert block_paths(new).keys() == block_paths(cluster.nodes[0]).keys()
+        assert stored_blocks(new).keys() == stored_blocks(cluster.nodes[0]).keys()
         assert new.running is not None
         assert len(raw_rows(new.running, bytes([Table.OBJECT]), bytes([Table.OBJECT + 1]))) == 40
         await cluster.nodes[2].start()

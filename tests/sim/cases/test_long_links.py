@@ -27,10 +27,10 @@ from tests.core.store.world import Bytes
 from tests.sim.cases.test_completions import KEY, begun, complete, part
 from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.cases.test_many_removals import stored
+from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.clients import content
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
-from tests.sim.harness.faults import block_paths
 
 T = TypeVar("T")
 
@@ -157,7 +157,7 @@ def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
         await behind.stop()
         await at(cluster, 0, lambda node: put_many(node, 41, 4000))
         await behind.start()
-        await cluster.until(lambda: len(block_paths(behind)) > 10, 600)
-        await within(35, cluster, lambda _: cluster.until(lambda: len(block_paths(behind)) == 41))
+        await cluster.until(lambda: len(stored_blocks(behind)) > 10, 600)
+        await within(35, cluster, lambda _: cluster.until(lambda: len(stored_blocks(behind)) == 41))
 
     run_on(test)

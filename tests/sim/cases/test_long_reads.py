@@ -15,7 +15,8 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes, pattern
-from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
+from tests.sim.harness.blocks import block_bytes, stored_blocks
+from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, run
 
 BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
@@ -37,12 +38,6 @@ async def read_slowly(node: Node, seconds: float) -> bytes:
         pieces.append(piece)
         await asyncio.sleep(seconds * BLOCK / len(CONTENT))
     return b"".join(pieces)
-
-
-def block_files(node: SimNode) -> list[str]:
-    return [
-        path for path in node.files.paths() if path.startswith("/node/data/") and len(path) > 60
-    ]
 
 
 async def begun() -> Cluster:
@@ -81,11 +76,11 @@ def test_a_reader_that_is_gone_keeps_nothing_for_long() -> None:
         cluster.nodes[3].kill(power=False)
         with pytest.raises(NodeDied):
             await reading
-        assert block_files(cluster.nodes[0])
+        assert stored_blocks(cluster.nodes[0])
         await cluster.nodes[0].run(lambda node: put(node, b"new"))
         await asyncio.sleep(LEASE_SECONDS + 3 * BLOCK_DELETE_DELAY_MS / 1000)
         for node in cluster.nodes[:3]:
-            assert not block_files(node)
+            assert not block_bytes(node)
             await node.stop()
 
     run(main(), 11)

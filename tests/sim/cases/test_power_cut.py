@@ -43,6 +43,7 @@ CUTS = 4
 CLIENTS = 3
 KEYS_EACH = 3
 LOG_FILE_BYTES = 128 * 1024
+PACK_BYTES = 32 * 1024
 SIZES = (0, 1, 700, 3072, 3073, 9000, 30_000)
 
 
@@ -165,7 +166,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
     chance = random.Random(seed)
     world = Platform(files, SimClock(seed % 7 * 1_000_000_000), SimEntropy(seed))
     key = load_or_create_node_key(files, "/node/meta", world.entropy)
-    async with running_node(config(), key, world, LOG_FILE_BYTES) as node:
+    async with running_node(config(), key, world, LOG_FILE_BYTES, PACK_BYTES) as node:
         await node.layout.use_single_node(10**9)
         if not node.directory.buckets():
             await node.buckets.create(global_alias="photos")

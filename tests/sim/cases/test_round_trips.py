@@ -29,8 +29,8 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
+from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
-from tests.sim.harness.faults import block_paths
 from tests.sim.harness.loop import SimLoop
 from tests.sim.harness.network import Weather
 
@@ -245,7 +245,7 @@ async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
         await node.copies.copy_object(CopyRequest(CopySource(BUCKET.id, b"parts"), BUCKET, b"run"))
 
     await far.cluster.nodes[holder].run(store)
-    other = next(n.number for n in far.cluster.nodes if n.number != holder and not block_paths(n))
+    other = next(n.number for n in far.cluster.nodes if n.number != holder and not stored_blocks(n))
     for key in ("parts", "run"):
         assert await far.cost(key, partial(get, key=key.encode()), by=other) == 12 * content
     for node in far.cluster.nodes:

@@ -19,8 +19,8 @@ from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_conditional import ABSENT, BUCKET
+from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.cluster import Cluster, SimNode
-from tests.sim.harness.faults import block_paths
 from tests.sim.harness.loop import SimLoop, run
 
 LIMIT = 2 * MIB
@@ -87,10 +87,6 @@ async def fill(sim: SimNode, size: int = 4 * BLOCK, first: int = 0) -> tuple[int
     raise AssertionError
 
 
-def block_bytes(sim: SimNode) -> int:
-    return sum(map(sim.files.file_size, block_paths(sim).values()))
-
-
 def used(sim: SimNode) -> int:
     assert sim.running is not None
     return sim.running.space.used_bytes
@@ -110,7 +106,7 @@ def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
         assert await get(cluster.nodes[-1], 0) == content(0, 4 * BLOCK)
         for number in range(count):
             await delete(first, number)
-        await cluster.until(lambda: not any(map(block_paths, cluster.nodes)), MINUTE)
+        await cluster.until(lambda: not any(map(block_bytes, cluster.nodes)), MINUTE)
         assert (await fill(first, first=100))[0] - 100 >= count - 1
 
     simulate(test, nodes)
@@ -161,7 +157,7 @@ def test_one_node_of_three_at_its_limit_stops_no_write_and_catches_up_later() ->
         assert block_bytes(full) <= LIMIT
         assert await get(full, 11) == content(11, 4 * BLOCK)
         await limit(full, None)
-        await cluster.until(lambda: len(block_paths(full)) == 48, 20 * MINUTE)
+        await cluster.until(lambda: len(stored_blocks(full)) == 48, 20 * MINUTE)
 
     simulate(test)
 
@@ -202,11 +198,11 @@ def test_data_deleted_before_the_disk_filled_is_removed_without_a_refused_write(
         await put(cluster.nodes[0], 0)
         await put(cluster.nodes[0], 0, 10)
         await asyncio.sleep(2 * MINUTE)
-        assert all(map(block_paths, cluster.nodes))
+        assert all(map(stored_blocks, cluster.nodes))
         full = cluster.nodes[1]
         full.files.capacity = full.files.used_bytes() + MIB
-        await cluster.until(lambda: not block_paths(full), MINUTE)
-        assert block_paths(cluster.nodes[0])
+        await cluster.until(lambda: not block_bytes(full), MINUTE)
+        assert stored_blocks(cluster.nodes[0])
 
     simulate(test)
 
@@ -219,7 +215,7 @@ def test_space_comes_back_while_a_node_is_down(down: int) -> None:
         await put(full, 0)
         await cluster.nodes[down].stop()
         await delete(full, 0)
-        await cluster.until(lambda: not block_paths(full), MINUTE)
+        await cluster.until(lambda: not block_bytes(full), MINUTE)
 
     simulate(test)
 
@@ -235,8 +231,8 @@ def test_a_node_that_cannot_report_its_reads_keeps_the_usual_delay() -> None:
         await asyncio.sleep(1)
         await delete(full, 0)
         assert await reading == content(0, 10 * BLOCK)
-        assert len(block_paths(full)) == 10
-        await cluster.until(lambda: not block_paths(full), 5 * MINUTE)
+        assert len(stored_blocks(full)) == 10
+        await cluster.until(lambda: not block_bytes(full), 5 * MINUTE)
 
     simulate(test)
 
@@ -267,10 +263,10 @@ def test_a_read_and_a_backup_keep_their_blocks_on_a_single_node() -> None:
         assert await reading == content(0, 10 * BLOCK)
         with sim.running.storage.blocks.store.leases.hold_all_blocks():
             await asyncio.sleep(2 * MINUTE)
-            assert len(block_paths(sim)) == 10
+            assert len(stored_blocks(sim)) == 10
             assert "Space is about to come back" in (await fill(sim, first=1))[1]
-            before = len(block_paths(sim))
-        await cluster.until(lambda: len(block_paths(sim)) <= before - 10, MINUTE)
+            before = len(stored_blocks(sim))
+        await cluster.until(lambda: len(stored_blocks(sim)) <= before - 10, MINUTE)
 
     simulate(test, 1)
 
@@ -280,13 +276,13 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
         (sim,) = cluster.nodes
         await limit(sim)
         await put(sim, 0)
-        of_deleted = set(block_paths(sim))
+        of_deleted = set(stored_blocks(sim))
         await sim.run(lambda node: node.background.snapshot_hold.begin())
         await delete(sim, 0)
         await asyncio.sleep(2 * MINUTE)
-        assert set(block_paths(sim)) == of_deleted
+        assert set(stored_blocks(sim)) == of_deleted
         await fill(sim, first=1)
-        await cluster.until(lambda: not of_deleted & set(block_paths(sim)), MINUTE)
+        await cluster.until(lambda: not of_deleted & set(stored_blocks(sim)), MINUTE)
 
     simulate(test, 1)
 
@@ -310,8 +306,8 @@ def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -
             await limit(sim)
         with pytest.raises(DiskFull):
             await put(first, 0, 2 * LIMIT)
-        assert first.running is not None and block_paths(first)
-        await cluster.until(lambda: not block_paths(first), MINUTE)
+        assert first.running is not None and stored_blocks(first)
+        await cluster.until(lambda: not block_bytes(first), MINUTE)
         await asyncio.sleep(1)
         assert not first.running.space.is_freeing
 

@@ -38,6 +38,8 @@ from tests.sim.harness.network import SimNetwork, SimPeers, Weather
 T = TypeVar("T")
 
 LOG_FILE_BYTES: Final = 128 * 1024
+PACK_BLOCKS: Final = 8
+"""The size of a pack in blocks. It is tiny, so that packs are sealed and compacted in every run."""
 CAPACITY: Final = 10**9
 START_SECONDS: Final = 120.0
 
@@ -107,6 +109,10 @@ class SimNode:
         self.boots = 0
         self.was_killed = False
         """Whether the node has been killed since the cluster started."""
+        self.has_damaged_metadata = False
+        self.is_on_trial = False
+        """Whether the node starts as an update that is not final, and so writes single files."""
+        self._update_final = asyncio.Event()
         self._cluster = cluster
         self._main: asyncio.Task[None] | None = None
         self._stopping = asyncio.Event()
@@ -143,13 +149,24 @@ class SimNode:
         peers = self._cluster.network.attach(process, self.id, endpoints)
         peers.feature_level = self.feature_level
         entropy = SimEntropy(hash((self._cluster.seed, self.number, self.boots)))
+        self._update_final = asyncio.Event()
         world = Platform(
-            self.files, self.clock, entropy, None, unchecked_cluster(self.id, endpoints, peers)
+            self.files,
+            self.clock,
+            entropy,
+            cluster=unchecked_cluster(self.id, endpoints, peers),
+            update_final=self._update_final if self.is_on_trial else None,
         )
         config = config_for(self._cluster.copies, self._cluster.block_bytes, self._cluster.mode)
-        async with running_node(config, self.key, world, LOG_FILE_BYTES) as node:
+        pack_bytes = self._cluster.pack_bytes
+        async with running_node(config, self.key, world, LOG_FILE_BYTES, pack_bytes) as node:
             ready.set_result((node, peers))
             await self._stopping.wait()
+
+    def finish_update(self) -> None:
+        """End the trial, after which the node writes packs and converts its single files."""
+        self.is_on_trial = False
+        self._update_final.set()
 
     async def run(self, work: Callable[[Node], Awaitable[T]]) -> T:
         """Run `work` inside the node's process, and return its result.
@@ -203,7 +220,7 @@ class SimNode:
             self.files = self.files.crash(self._cluster.random, keep)
             treat(self.files.crash(random.Random(0), 1.0))
         else:
-            self.files = SimFiles(self.files.disk.copy(), self.files.capacity)
+            self.files = self.files.copy()
         self._gone()
 
     def _gone(self) -> None:
@@ -232,6 +249,7 @@ class Cluster:
         self.seed = seed
         self.copies = copies
         self.block_bytes = block_bytes
+        self.pack_bytes = PACK_BLOCKS * block_bytes
         self.mode = mode
         self.random = random.Random(f"cluster {seed}")
         self.network = SimNetwork(loop, weather or Weather())
@@ -339,7 +357,7 @@ class Cluster:
 
     def restore(self, number: int, older: SimFiles) -> None:
         """Restore the machine's disk to an earlier state."""
-        self.nodes[number].files = SimFiles(older.disk.copy(), older.capacity)
+        self.nodes[number].files = older.copy()
 
     def add_node(self) -> SimNode:
         """Add a machine without starting it."""
@@ -354,6 +372,7 @@ class Cluster:
         self.network.heal()
         for node in self.nodes:
             node.files.fail_if(None)
+            node.finish_update()
             if not node.is_up:
                 await node.start()
         await self.until(self._all_connected)

@@ -28,6 +28,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node
 from tests.core.table.recount import recount
+from tests.sim.harness.blocks import index_errors, single_files, wasted_space
 from tests.sim.harness.checkers import differing_rows, missing_blocks, orphan_blocks
 
 if TYPE_CHECKING:
@@ -62,6 +63,7 @@ async def at_rest(run: Run) -> None:
             await node.run(_scrub)
     await asyncio.sleep(SETTLE_SECONDS)
     run.wrong += budgets_given_back(run)
+    run.wrong += unreclaimed(run)
     run.wrong += await _differences(run)
     rows: dict[bytes, bytes] = {}
     for node in run.cluster.up():
@@ -88,9 +90,31 @@ def unsettled_layouts(run: Run) -> list[str]:
 
 
 async def _scrub(node: Node) -> None:
-    """Start a scrub, which finds block files that were written just before a crash and have no
+    """Start a scrub, which finds blocks that were written just before a crash and have no
     reference."""
     await node.background.scrub.command("start")
+
+
+def broken_indexes(run: Run) -> list[str]:
+    """Check each node's pack index. After damage to the metadata, it may keep stale rows."""
+    return [
+        f"node {node.number}: {line}"
+        for node in run.cluster.up()
+        if not node.has_damaged_metadata
+        for line in index_errors(node.running.metadata, node.files)
+    ]
+
+
+def unreclaimed(run: Run) -> list[str]:
+    """Check that compaction and conversion have done their work."""
+    wrong = []
+    for node in run.cluster.up():
+        lines = wasted_space(node.running.metadata, node.files, run.cluster.pack_bytes)
+        lines += [
+            f"{extent.path} was not converted" for extent in single_files(node.files).values()
+        ]
+        wrong += [f"node {node.number}: {line}" for line in lines]
+    return wrong
 
 
 def budgets_given_back(run: Run) -> list[str]:

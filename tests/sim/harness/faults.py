@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
+from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
 from tests.sim.harness.network import Weather
 
@@ -212,6 +213,7 @@ async def damaged_metadata(maker: Troublemaker) -> None:
     maker.has_lost = True
     node = maker.cluster.nodes[maker.some()]
     node.kill(power=False)
+    node.has_damaged_metadata = True
     for path in node.files.paths():
         name = path.rsplit("/", 1)[1]
         size = node.files.file_size(path)
@@ -224,32 +226,22 @@ async def damaged_metadata(maker: Troublemaker) -> None:
 async def rotten_copies(maker: Troublemaker) -> None:
     """Corrupt one block on all of its replicas but one."""
     nodes = maker.random.sample(maker.cluster.nodes, len(maker.cluster.nodes))
-    names = sorted({name for node in nodes for name in block_paths(node)} - maker.rotten)
+    stored = {node: stored_blocks(node) for node in nodes}
+    names = sorted({name for blocks in stored.values() for name in blocks} - maker.rotten)
     if not names:
         return
     name = maker.random.choice(names)
     maker.rotten.add(name)
-    holders = [node for node in nodes if name in block_paths(node)]
+    holders = [node for node in nodes if name in stored[node]]
     for node in holders[1 : maker.cluster.copies]:
-        path = block_paths(node)[name]
-        node.files.rot(path, maker.random.randrange(node.files.file_size(path)))
-
-
-def block_paths(node: SimNode) -> dict[str, str]:
-    """Return the paths of the node's block files, by file name."""
-    files = node.files
-    paths = [path for path in files.paths() if "/data/" in path and files.file_size(path)]
-    return {name: path for path in paths if len(name := path.rsplit("/", 1)[1].split(".")[0]) >= 64}
+        rot(node, stored[node][name], maker.random)
 
 
 async def rotten_block(maker: Troublemaker) -> None:
-    """Flip one bit of one block file on one node."""
-    files = maker.cluster.nodes[0].files
-    paths = [path for path in files.paths() if "/data/" in path and files.file_size(path)]
-    blocks = [path for path in paths if len(path.rsplit("/", 1)[1]) >= 64]
-    if blocks:
-        path = maker.random.choice(blocks)
-        files.rot(path, maker.random.randrange(files.file_size(path)))
+    """Flip one bit of one block on one node."""
+    node = maker.cluster.nodes[0]
+    if blocks := list(stored_blocks(node).values()):
+        rot(node, maker.random.choice(blocks), maker.random)
 
 
 async def new_layout(maker: Troublemaker) -> None:

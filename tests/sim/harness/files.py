@@ -177,6 +177,12 @@ class SimFiles:
         after.has_holes = self.has_holes
         return after
 
+    def copy(self) -> SimFiles:
+        """Return the disk as the next process finds it after a kill, with its unsynced changes."""
+        after = SimFiles(self.disk.copy(), self.capacity)
+        after.has_holes = self.has_holes
+        return after
+
     def marks(self, point: int) -> list[Any]:
         return [arguments[0] for name, arguments in self.journal[:point] if name == "mark"]
 

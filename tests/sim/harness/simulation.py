@@ -17,7 +17,7 @@ from tests.sim.harness import faults
 from tests.sim.harness.bounds import EVERY_TURNS, Watch
 from tests.sim.harness.clients import Client, Journal, WrongContent
 from tests.sim.harness.cluster import Cluster
-from tests.sim.harness.convergence import alike
+from tests.sim.harness.convergence import alike, broken_indexes
 from tests.sim.harness.faults import Trouble, Troublemaker
 from tests.sim.harness.history import printed
 from tests.sim.harness.loop import SimLoop, collecting_afterwards, run
@@ -113,6 +113,7 @@ async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
     cluster = Cluster(loop, seed, max(nodes, copies), copies, spare=workload.spare, mode=mode)
     for node in cluster.nodes:
         node.clock.skew_us = int(chance.choice((0, 0, 1e3, 1e5, 5e6)) * chance.uniform(-1, 1))
+    _vary_disks(cluster, with_trials=bool(workload.troubles))
     await cluster.start()
 
     async def create(node: Node) -> None:
@@ -127,6 +128,16 @@ async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
     if workload.turn_seconds:
         loop.turn_seconds = chance.choice(workload.turn_seconds)
     return Run(cluster, bucket, Journal(), chance)
+
+
+def _vary_disks(cluster: Cluster, *, with_trials: bool) -> None:
+    """Give some nodes a file system without holes, and let some begin with single files."""
+    chance = random.Random(f"disks {cluster.seed}")
+    for node in cluster.nodes:
+        node.files.has_holes = chance.random() < 0.7
+        if with_trials and chance.random() < 0.25:
+            node.is_on_trial = True
+            cluster.loop.call_later(chance.uniform(1, 12), node.finish_update)
 
 
 def _bucket(node: Node | None) -> Bucket | None:
@@ -161,6 +172,7 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemake
         await workload.rest(run)
     if seed % ALIKE_EVERY == 0:
         await alike(run)
+    run.wrong += broken_indexes(run)
 
 
 def simulate(workload: Workload, seed: int) -> None:

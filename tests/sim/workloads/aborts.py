@@ -22,10 +22,10 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
+from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.checkers import both_ended
 from tests.sim.harness.clients import Client
 from tests.sim.harness.convergence import at_rest
-from tests.sim.harness.faults import block_paths
 from tests.sim.harness.history import Outcome
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.directed import ask, holding, met, of_size, outsider, small
@@ -270,9 +270,8 @@ async def a_copy_needs_blocks(run: Run) -> None:
         copied = await run.client("copier", copier).copy("source", "copy")
         if copied.outcome is not Outcome.OK:
             run.wrong.append(f"without a need: {copied}")
-        files = run.cluster.nodes[copier].files
-        for path in block_paths(run.cluster.nodes[copier]).values():
-            files.rot(path, run.random.randrange(files.file_size(path)))
+        for extent in stored_blocks(run.cluster.nodes[copier]).values():
+            rot(run.cluster.nodes[copier], extent, run.random)
         read = await run.client("reader", run.random.choice((lacks, copier))).get("copy")
         if read.outcome is not Outcome.OK:
             run.wrong.append(f"an acknowledged copy can't be read: {read}")

@@ -15,8 +15,8 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import Table, block_of
 from garage_lite.core.workers.block.resync import failed_entries
+from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import left_over, raw_rows, unsettled_layouts
-from tests.sim.harness.faults import block_paths
 from tests.sim.harness.history import Outcome
 from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
 from tests.sim.workloads.pairs import NODES
@@ -140,7 +140,7 @@ async def an_upload_is_refused(run):
     for node in run.cluster.up():
         for block, _ in await node.run(lambda running: failed_entries(running.background.store)):
             run.wrong.append(f"node {node.number} reports block {block.hex()} as missing")
-    stored = {name for node in run.cluster.up() for name in block_paths(node)}
+    stored = {name for node in run.cluster.up() for name in stored_blocks(node)}
     table = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
     for node in run.cluster.up():
         for key, value in raw_rows(node.running, *table).items():

@@ -11,7 +11,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
-from tests.sim.harness.faults import block_paths
+from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.aborts import LONG_BYTES
 from tests.sim.workloads.directed import SYNC, holding, outsider
@@ -40,7 +40,7 @@ async def space_is_short(run: Run) -> None:
     await make_short(run, full.number)
     await put(run, b"read", content)
     await asyncio.sleep(5)
-    of_read = set(block_paths(full))
+    of_read = set(stored_blocks(full))
     await put(run, b"unread", run.random.randbytes(LONG_BYTES))
 
     async def slowly(node: Node) -> bytes:
@@ -65,14 +65,14 @@ async def space_is_short(run: Run) -> None:
         await delete(run, b"read")
         await delete(run, b"unread")
         await asyncio.sleep(MINUTE)
-        if set(block_paths(full)) - of_read:
+        if set(stored_blocks(full)) - of_read:
             run.wrong.append("the blocks of a deleted object remain after a minute")
 
     # The longer read outlasts the time after which it requests a lease from its peers.
     started, pause = asyncio.Event(), run.random.choice((4.0, 10.0))
     await run.together(read(), delete_both())
     await asyncio.sleep(MINUTE)
-    if block_paths(full):
+    if block_bytes(full):
         run.wrong.append("blocks remain a minute after their last read")
 
 
@@ -81,13 +81,13 @@ async def a_reference_is_late(run: Run) -> None:
     full, content = run.cluster.nodes[2], run.random.randbytes(4096)
     await make_short(run, full.number)
     await put(run, b"first", content)
-    await run.cluster.until(lambda: bool(block_paths(full)))
+    await run.cluster.until(lambda: bool(stored_blocks(full)))
     holds = [holding(run, endpoint, [full.number]) for endpoint in (PUT, REFER, SYNC)]
     holds.append(holding(run, SYNC, [0, 1], [full.number]))
     await put(run, b"second", content)
     await delete(run, b"first")
     await asyncio.sleep(MINUTE)
-    if not block_paths(full):
+    if not stored_blocks(full):
         run.wrong.append("a block was deleted although other nodes have a reference to it")
     for hold in holds:
         hold.let_go()
