@@ -97,6 +97,8 @@ class PackCompaction:
         self._io = packs.io
         self._rescan = rescan
         self._quarantine = quarantine
+        self._postponed: set[bytes] = set()
+        """Wasteful packs in directories that can't be changed. They wait for the next start."""
 
     # --- open packs
 
@@ -136,7 +138,7 @@ class PackCompaction:
 
         `request` is the value of its PACK_GARBAGE row, which is removed if it has not changed.
         """
-        if self._rescan.protects(pack):
+        if self._rescan.protects(pack) or pack in self._postponed:
             return
         open_pack = self._packs.appender.open_packs.get(pack)
         live = 0
@@ -153,7 +155,10 @@ class PackCompaction:
                 yield
         elif size > (state := self._index.state(pack)).indexed or not state.sealed:
             self._rescan.scan_again([pack])  # it was replaced by a longer copy
-        elif is_due and directory.writable:
+        elif is_due and not directory.writable:
+            self._postponed.add(pack)
+            return
+        elif is_due:
             async for _ in self._reclaim(pack, live, directory):
                 yield
             if self._must_stop(pack):

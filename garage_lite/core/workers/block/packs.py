@@ -80,6 +80,7 @@ class PackWorker:
                 blocks.index.is_damaged |= isinstance(error, DamagedRow)
                 failure = error
             await blocks.compaction.update_open_packs()
+            await asyncio.sleep(0)  # many packs in a row may be skipped without a step
         if failure is not None:
             raise failure
 
