@@ -1,6 +1,6 @@
 """The state of the scrub: its position, its schedule, and the operator's commands.
 
-All block files are read and verified every 25 to 35 days, as in Garage. The random part keeps nodes
+All blocks are read and verified every 25 to 35 days, as in Garage. The random part keeps nodes
 from scrubbing at the same time. The state is one small row, saved every minute so that the scrub
 resumes after a restart. `TRANSITIONS` defines the commands.
 """

@@ -1,6 +1,6 @@
 """Hands off a block to the nodes that own it now.
 
-A node that has lost a partition keeps its block files until the new owners have them. It queries
+A node that has lost a partition keeps its blocks until the new owners have them. It queries
 each owner's status, sends the block to those that reference it but lack the file, and returns the
 statuses. `decide_handoff` in core/block/resync.py then decides what happens to the local file.
 

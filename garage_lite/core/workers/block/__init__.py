@@ -1,4 +1,4 @@
-"""Background workers that keep this node's block files consistent with the block references and the
+"""Background workers that keep this node's blocks consistent with the block references and the
 layout.
 
     resync           fetches missing blocks, and deletes or hands off surplus ones
@@ -6,8 +6,8 @@ layout.
     packs            scans, seals and compacts pack files
     convert          moves blocks that have a file each into packs
     usage            counts the stored bytes for the storage limit, and compacts at the limit
-    scrub            periodically verifies every block file
-    presence         looks for missing block files after a start, and counts them
+    scrub            periodically verifies every block
+    presence         looks for missing blocks after a start, and counts them
     rebalance        moves blocks between data directories; queues all blocks for resync
     layout_change    queues the blocks of partitions that this node gained or lost
     drain            checks whether a removed node still stores blocks

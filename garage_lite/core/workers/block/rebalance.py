@@ -32,7 +32,7 @@ QUEUE_BLOCKS: Final = 512
 
 
 async def walk(store: BlockStore) -> AsyncIterator[BlockCopy]:
-    """Yield every block file of this node, including quarantined ones.
+    """Yield every copy of a block on this node, including quarantined ones.
 
     Raises StorageFailed. The error for an unreadable subdirectory is raised only after all others
     have been walked.

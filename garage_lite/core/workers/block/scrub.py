@@ -1,4 +1,4 @@
-"""Slowly reads and verifies every block file, about once a month, and detects orphaned files.
+"""Slowly reads and verifies every block, about once a month, and detects orphaned ones.
 
 The schedule, the position and the operator commands are defined in `core/block/scrub.py`. The block
 store handles a corrupt file by quarantining it and queueing the block for resync.
@@ -140,9 +140,9 @@ class ScrubWorker:
 
     def progress(self) -> WorkerProgress:
         state = self.state
-        lines = [f"{state.corruptions} corrupted files found so far"]
+        lines = [f"{state.corruptions} corrupted blocks found so far"]
         if self._unreadable:
-            lines.append(f"{self._unreadable} files could not be read in this run")
+            lines.append(f"{self._unreadable} blocks or folders could not be read in this run")
         running = state.phase is not ScrubPhase.WAITING
         ids = [directory.id for directory in self._store.files.directories]
         return WorkerProgress(
@@ -210,7 +210,7 @@ class ScrubWorker:
         self._last_probed = None
         await self._save(state.completed(*self._now_random()))
         log.info(
-            "scrub ended: %d corrupted files found so far, %d could not be read",
+            "scrub ended: %d corrupted blocks found so far, %d could not be read",
             *(state.corruptions, self._unreadable),
         )
         return IDLE
