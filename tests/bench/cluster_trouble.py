@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
 import random
 import threading
 import time
@@ -19,6 +18,7 @@ from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
 from tests.cluster.load import client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled
 from tests.sigv4 import Reply
+from tests.stored_blocks import stored_copies
 
 MIB = 2**20
 CALLERS = 40
@@ -193,11 +193,6 @@ def is_moved(cluster: ProcessCluster, wanted: set[str]) -> bool:
     return len(held[-1]) > share * 0.8 and all(copies[name] == COPIES for name in wanted)
 
 
-def blocks_of(node: ClusterNode) -> dict[str, int]:
-    """Return the sizes of the node's block files, keyed by the hash that starts each name."""
-    found = {}
-    for path in (node.directory / "data").rglob("*"):
-        if len(path.name) >= 64:
-            with contextlib.suppress(FileNotFoundError):
-                found[path.name[:64]] = path.stat().st_size
-    return found
+def blocks_of(node: ClusterNode) -> dict[bytes, int]:
+    """Return the stored sizes of the node's blocks, by hash. This reads all of them."""
+    return {block: copy.length for block, copy in stored_copies(node.directory / "data")}

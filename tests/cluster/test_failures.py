@@ -24,6 +24,7 @@ from tests.cluster.processes import (
     is_settled,
     process_cluster,
 )
+from tests.stored_blocks import stored_blocks
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
 MOVED_SECONDS_MAX = 90
@@ -101,7 +102,7 @@ def test_a_node_is_off_for_good_and_another_takes_its_place(cluster: ProcessClus
     cluster.until(lambda: first.asked("ListClusterTroubles")["troubles"] == [])
     assert gone not in json.dumps(first.asked("GetClusterLayout")["roles"])
     cluster.until(lambda: first.asked("ListClusterTroubles")["notices"] == [], MOVED_SECONDS_MAX)
-    blocks = [{p.name for p in (n.directory / "data").glob("??/??/*")} for n in (first, spare)]
+    blocks = [set(stored_blocks(n.directory / "data")) for n in (first, spare)]
     assert blocks[0] and blocks[0] == blocks[1], "all is well only once the new node has its copies"
     cluster.until(lambda: first.asked("ListClusterTroubles")["safety"]["leastCopies"] == 3)
     assert holds_all(cluster, spare)

@@ -13,6 +13,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from tests.cli.export.folders import contents
 from tests.cluster.load import BUCKET, client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
+from tests.stored_blocks import stored_blocks
 
 OBJECTS = {
     f"object {number}": bytes([number]) * (200 if number % 2 else 1_500_000) for number in range(12)
@@ -61,8 +62,7 @@ def wait_until_recovered(cluster, node):
 
 
 def blocks_on(node: ClusterNode) -> int:
-    files = (node.directory / "data").rglob("*")
-    return sum(bool(re.match(r"[0-9a-f]{64}", file.name)) for file in files)
+    return len(stored_blocks(node.directory / "data"))
 
 
 def worker(node: ClusterNode, name: str) -> str:
@@ -93,7 +93,7 @@ def test_a_node_is_drained_and_turned_off(cluster: ProcessCluster) -> None:
     cluster.until(
         lambda: f"can be turned off: {short}" in first.cli("layout", "history"), MOVED_SECONDS
     )
-    assert blocks_on(leaving) == 0
+    cluster.until(lambda: blocks_on(leaving) == 0, MOVED_SECONDS)
     leaving.stop()
     cluster.until(lambda: blocks_on(coming) == held, MOVED_SECONDS)
     for node in (first, coming):
@@ -104,6 +104,7 @@ def test_a_node_is_drained_and_turned_off(cluster: ProcessCluster) -> None:
 def test_a_dead_node_is_replaced(cluster: ProcessCluster) -> None:
     first, _, dead, spare = cluster.nodes
     held = blocks_on(first)
+    assert held
     dead.kill()
     first.cli(
         "layout", "assign", spare.id(), "--replace", dead.id()[:8], "-z", "zone2", "-c", "10G"
@@ -124,6 +125,7 @@ def test_a_disk_is_replaced(cluster: ProcessCluster) -> None:
     first, hurt, _, _ = cluster.nodes
     cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
     held = blocks_on(hurt)
+    assert held
     hurt.stop()
     shutil.rmtree(hurt.directory / "data")
     with pytest.raises(AssertionError, match="If the disk was replaced by an empty one"):
@@ -142,6 +144,7 @@ def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> No
     first, hurt, _, _ = cluster.nodes
     cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
     held = blocks_on(hurt)
+    assert held
     hurt.stop()
     for path in (hurt.directory / "meta").iterdir():
         if not path.name.startswith("node_key"):
@@ -164,6 +167,7 @@ def test_a_node_comes_back_from_nothing_but_its_key(cluster: ProcessCluster) -> 
     first, hurt, _, _ = cluster.nodes
     cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
     held = blocks_on(hurt)
+    assert held
     hurt.stop()
     hurt.wipe()
     hurt.start()
@@ -214,6 +218,7 @@ def test_one_node_becomes_three(tmp_path: Path) -> None:
         first.cli("layout", "apply", "--version", "2")
         made.until(lambda: is_settled(first), MOVED_SECONDS)
         held = blocks_on(first)
+        assert held
         made.until(lambda: all(blocks_on(node) == held for node in others), MOVED_SECONDS)
         first.kill()
         for node in others:

@@ -1,4 +1,4 @@
-"""Test setup for block files in a real directory, with in-memory fakes for their dependencies."""
+"""Test setup for block stores, with in-memory fakes for their dependencies."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
@@ -88,6 +90,15 @@ def lone_blocks(
     return BlockCoordinator(store, Cluster.without_peers(node), layout)
 
 
+async def open_packed(files, directories, replica, state, clock, entropy, options, *, packs=True):
+    """Open the block store as a node does. Without `packs`, it writes a file for each block."""
+    index = PackIndex(replica, clock)
+    store = await PackedBlocks.open_with_index(files, directories, state, index, entropy, options)
+    if packs:
+        await store.enable_packs()
+    return store
+
+
 def named(content: bytes) -> BlockHash:
     return BlockHash(blake3(content).digest())
 
@@ -103,7 +114,7 @@ async def open_blocks(
     directories: dict[str, int] | None = None,
     **options: Any,
 ) -> BlockFiles:
-    """Open block files under `path`. `directories` maps directory names to capacities."""
+    """Open single files under `path`. `directories` maps directory names to capacities."""
     wanted = [
         DataDirectory(f"{path}/{name}", capacity)
         for name, capacity in (directories or {"d": 1}).items()

@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 from garage_lite.core.layout.zones import existing_spelling
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Client
+from tests.stored_blocks import stored_blocks
 
 
 def test_one_copy_and_the_kit_are_described_as_they_are(page, node):
@@ -90,8 +91,8 @@ def test_versions_and_lost_blocks(page, node):
 
     page.goto("about:blank")
     node.stop()
-    (block,) = (node.directory / "data").glob("??/??/*")
-    block.unlink()
+    (block,) = stored_blocks(node.directory / "data").values()
+    block.lose()
     node.start()
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("is missing data blocks").first).to_be_visible()

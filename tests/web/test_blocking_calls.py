@@ -41,6 +41,11 @@ ALLOWED: Final = {
     "read_at of a segment",
     # Checking for a block's file is one directory lookup, under the block's lock.
     "exists of a block",
+    # Checking for a packed block is one lookup in a directory that has few entries.
+    "file_size of a pack",
+    "open to read of a pack",
+    # This read gives up instead of waiting for the disk.
+    "read_cached of a pack",
     # Checking free space takes microseconds, because the kernel tracks it in memory.
     "free_bytes of metalog",
 }
@@ -98,6 +103,8 @@ def audit(event: str, arguments: tuple[Any, ...]) -> None:
         return
     if str(arguments[0] if arguments else "").endswith((".py", ".pyc")):
         return  # An import, or the source lines of a traceback.
+    if event == "open" and sys._getframe(1).f_code is LocalFiles.open.__code__:
+        return  # `WatchedFiles` has recorded it.
     WATCH.saw(f"{event} past the Files port")
 
 
@@ -105,6 +112,8 @@ def kind_of(path: str) -> str:
     name = path.rpartition("/")[2]
     if name.startswith("segment"):
         return "a segment"
+    if name.endswith(".pack"):
+        return "a pack"
     if "/data/" in path:
         return "a block"
     return name
@@ -131,7 +140,8 @@ class WatchedFiles:
         self._files = files
 
     def open(self, path: str, mode: OpenMode) -> File:
-        WATCH.saw(f"open of {kind_of(path)}")
+        call = "open to read" if mode is OpenMode.READ else "open"
+        WATCH.saw(f"{call} of {kind_of(path)}")
         return cast(File, WatchedFile(self._files.open(path, mode), path))
 
     def __getattr__(self, name: str) -> Any:
@@ -250,7 +260,7 @@ async def test_the_loop_never_waits_for_a_disk(tmp_path: Path) -> None:
     blocked = {what: WATCH.where[what] for what in WATCH.calls if what not in ALLOWED}
     assert not blocked, "\n".join(f"{what}\n{stack}" for what, stack in blocked.items())
     # Check that the watch records anything at all.
-    assert {"write_at of a block", "sync of a block"} <= set(WATCH.elsewhere), WATCH.elsewhere
+    assert {"write_at of a pack", "sync of a pack"} <= set(WATCH.elsewhere), WATCH.elsewhere
 
 
 async def test_the_watch_sees_what_blocks(tmp_path: Path) -> None:
@@ -262,6 +272,7 @@ async def test_the_watch_sees_what_blocks(tmp_path: Path) -> None:
         file.write_at(0, [b"x"])
         file.sync()
         (tmp_path / "other").mkdir()
+        (tmp_path / "file").read_bytes()
         socket.getaddrinfo("127.0.0.1", 80)
     file.close()
     made.close()

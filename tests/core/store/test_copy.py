@@ -62,11 +62,11 @@ async def test_a_copy_has_all_of_its_source(w: World, size: int) -> None:
     content = pattern(size)
     headers = (("content-type", "text/x"), ("x-amz-meta-a", "é"))
     source = await w.put(b"a", Bytes(content, digests=["CRC32C"]), headers=headers)
-    files = len(w.block_files())
+    files = len(w.stored())
     version = await copy(w, b"a", b"b")
     assert (version.etag, version.size, version.meta) == (source.etag, size, source.meta)
     assert await w.get(b"b") == content
-    assert len(w.block_files()) == files, "no block is written twice"
+    assert len(w.stored()) == files, "no block is written twice"
 
 
 async def test_a_copy_outlives_its_source_and_the_source_its_copy(w: World) -> None:
@@ -183,8 +183,7 @@ async def test_encryption_on_either_side(w: World, size: int) -> None:
 
 async def test_a_block_that_is_not_there_is_not_acknowledged(w: World) -> None:
     await w.put(b"a", pattern(3 * BLOCK))
-    path = next((w.directory / "data").glob("??/??/*"))
-    path.unlink()
+    w.stored()[-1].lose()
     with pytest.raises(BlockMissing):
         await copy(w, b"a", b"b")
     left = await w.left()
@@ -224,12 +223,12 @@ async def test_a_part_shares_all_blocks_that_its_range_does_not_cut(
 ) -> None:
     content = pattern((PAGE_BLOCKS + 2) * BLOCK + 7)
     await w.put(b"a", content)
-    files, wanted = len(w.block_files()), content[start:end]
+    files, wanted = len(w.stored()), content[start:end]
     upload_id = await create(w, checksum_algorithm="CRC64NVME")
     await copy_part(w, upload_id, 1, b"a")  # replaced by the next part
     claim = await copy_part(w, upload_id, 1, b"a", start, end - 1)
     assert claim.etag == hashlib.md5(wanted).hexdigest()
-    assert len(w.block_files()) == files + cut
+    assert len(w.stored()) == files + cut
     await complete(w, upload_id, [claim])
     checksum = (await w.objects.head(w.bucket.id, b"key")).meta.checksum
     assert checksum == Checksum("CRC64NVME", digests_of(wanted, ["CRC64NVME"])["CRC64NVME"])
@@ -251,13 +250,13 @@ async def test_a_part_from_across_the_parts_of_its_source(w: World) -> None:
 
 async def test_an_encrypted_part_shares_nothing(w: World) -> None:
     source = await w.put(b"a", WHOLE)
-    files = len(w.block_files())
+    files = len(w.stored())
     upload_id = await create(w, customer_key=KEY)
     request = CopyPartRequest(CopySource(w.bucket.id, b"a"), w.bucket, b"key", upload_id, 1)
     with pytest.raises(NotAllowedHere):
         await w.copies.copy_part(request, source)
     await w.copies.copy_part(replace(request, customer_key=KEY), source)
-    assert len(w.block_files()) == 2 * files
+    assert len(w.stored()) == 2 * files
 
 
 async def test_a_part_whose_source_has_gone_leaves_nothing(w: World) -> None:

@@ -19,7 +19,7 @@ from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.resync import entry_key
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.crdt import Lww
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.files import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -30,7 +30,7 @@ from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum, ObjectVersion
-from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row
+from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row, rest_of
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
@@ -43,8 +43,9 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.system import SystemEntropy
-from tests.core.blocks_on_disk import lone_blocks
+from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.tables_on_disk import lone_tables
+from tests.stored_blocks import Stored, stored_copies
 
 BLOCK = 1000
 """Block size for tests, chosen so that objects with many blocks stay small."""
@@ -136,10 +137,12 @@ class World:
         replica = Replica(self.metadata)
         self.state = NodeState(replica, self.clock)
         self.tables = lone_tables(replica, self.clock, entropy)
-        self.files = await BlockFiles.open(
+        self.files = await open_packed(
             files,
             [DataDirectory(str(self.directory / "data"))],
+            replica,
             self.state,
+            self.clock,
             entropy,
             BlockOptions(fsync=self._fsync),
         )
@@ -165,8 +168,8 @@ class World:
         await self.storage.wait_for_cleanups()
         if self.abandoned:
             return
-        await self.tables.close()
         await self.files.close()
+        await self.tables.close()
         await self.metadata.close()
 
     # --- shorthands for operations
@@ -253,13 +256,13 @@ class World:
         """Assert that no data remains outside of objects, and that all memory has been released."""
         assert await self.left() == Left(0, 0, 0, 0, 0, 0)
         assert self.budget.free == self.budget.total
-        for name in self.block_files():
-            queued = await self.tables.get(entry_key(BlockHash(bytes.fromhex(name[:64]))))
-            assert queued is not None, "a file without references that nobody will delete"
+        async for key, _ in self.rows(Table.BLOCK_LOCATION):
+            queued = await self.tables.get(entry_key(BlockHash(rest_of(key))))
+            assert queued is not None, "a block without references that nobody will delete"
 
-    def block_files(self) -> list[str]:
-        """Return the names of all block files."""
-        return [path.name for path in (self.directory / "data").glob("??/??/*")]
+    def stored(self) -> list[Stored]:
+        """Return every copy of a block in the data directory, in the order of writing."""
+        return [copy for _, copy in stored_copies(self.directory / "data")]
 
 
 def pattern(size: int, seed: int = 0) -> bytes:

@@ -16,7 +16,7 @@ from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.files import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.layout.roles import Parameters
@@ -39,7 +39,7 @@ from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.service import AdminEndpoint, HttpPort, open_port
-from tests.core.blocks_on_disk import lone_blocks
+from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.layout.build import GB, node
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
@@ -97,7 +97,9 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     tables = disk.tables
     state = NodeState(disk.replica, disk.clock)
     directories = [DataDirectory(str(tmp_path / "data"))]
-    block_files = await BlockFiles.open(files, directories, state, entropy, BlockOptions())
+    block_files = await open_packed(
+        files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
+    )
     leases = BlockLeases()
     blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, leases)
     storage = Storage(tables, blocks, disk.clock, entropy, MemoryBudget(16 * MIB), HERE, b"b" * 16)

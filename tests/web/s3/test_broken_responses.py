@@ -13,6 +13,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.store.objects.writer import StoreOptions
+from tests.core.blocks_on_disk import named
 from tests.core.store.world import pattern
 from tests.sigv4 import UNSIGNED
 from tests.web.world import S3World, request_bytes
@@ -33,18 +34,19 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-def damage(w: S3World, number: int, replacement: bytes | None) -> None:
-    # A writer may end a block early, so find the file by the first byte of the nominal block.
-    blocks = {path: path.read_bytes() for path in (w.directory / "data").glob("??/??/*")}
-    (file,) = [
-        path
-        for path, data in blocks.items()
-        if 0 <= number * BLOCK - CONTENT.index(data) < len(data)
+async def damage(w: S3World, number: int, harm: str | bytes) -> None:
+    # A writer may end a block early, so find it by the first byte of the nominal block.
+    (copy,) = [
+        each
+        for each in w.stored()
+        if 0 <= number * BLOCK - CONTENT.index(each.read()) < each.length
     ]
-    if replacement is None:
-        file.unlink()
+    if harm == "deleted":
+        await w.files.delete(named(copy.read()))
+    elif harm == "cut off":
+        copy.lose()
     else:
-        file.write_bytes(replacement)
+        copy.overwrite(harm[: copy.length])
 
 
 async def all_bytes(w: S3World, path: str) -> tuple[bytes, bytes]:
@@ -64,12 +66,14 @@ async def all_bytes(w: S3World, path: str) -> tuple[bytes, bytes]:
     return head, body
 
 
-@pytest.mark.parametrize("replacement", [None, b"", bytes(BLOCK), b"<Error></Error>"])
+@pytest.mark.parametrize(
+    "harm", ["deleted", "cut off", bytes(BLOCK), b"<Error></Error>"], ids=range(4)
+)
 @pytest.mark.parametrize("number", [0, 2, BLOCKS - 1])
 async def test_i42_a_block_that_can_not_be_had_ends_the_connection(
-    w: S3World, number: int, replacement: bytes | None
+    w: S3World, number: int, harm: str | bytes
 ) -> None:
-    damage(w, number, replacement)
+    await damage(w, number, harm)
     head, body = await all_bytes(w, "/bucket/key")
     status = int(head.split(b" ")[1])
     if status == 200:

@@ -13,9 +13,11 @@ import pytest
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS, KIB
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.core.workers.block.resync import ResyncQueue
+from tests.core.pack_world import maintain
 from tests.core.store.world import pattern
 from tests.core.workers.block.block_node import always_used
 from tests.durability.small_disk import small_disk
+from tests.stored_blocks import pack_files
 from tests.web.world import S3World
 
 DISK_MIB = 24
@@ -34,6 +36,7 @@ async def eat(w: S3World) -> None:
     )
     while await queue.step():
         pass
+    await maintain(w.files)
     # Clients sign with the real time.
     w.clock.offset_s = 0
 
@@ -70,7 +73,7 @@ async def test_deletions_make_room(tmp_path: Path) -> None:
                     assert (await w.call("DELETE", f"/bucket/{number}")).status == 204
                 await w.nothing_left()
                 await eat(w)
-                assert w.block_files() == []
+                assert pack_files(disk / "data") == []
             # The WAL and its spare files take up a few megabytes as they grow.
             assert min(fitted) == pytest.approx(max(fitted), abs=5)
             assert min(fitted) > DISK_MIB // 2

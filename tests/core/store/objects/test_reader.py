@@ -56,8 +56,8 @@ async def test_one_block_is_read_without_a_stream_and_verified(w, monkeypatch, c
     monkeypatch.delattr(reader, "ObjectStream")
     assert await w.get(b"key") == content
     assert await w.get(b"key", 7, 300) == content[7:300]
-    (path,) = (w.directory / "data").glob("??/??/*")
-    path.write_bytes(path.read_bytes()[:-1] + b"?")
+    (copy,) = w.stored()
+    copy.overwrite(b"?", copy.length - 1)
     with pytest.raises(BlockCorrupt):
         await w.get(b"key", 0, 1)
     assert (w.budget.free, w.budget.reservation_count) == (w.budget.total, 0)
@@ -110,9 +110,8 @@ async def test_a_fast_client_gets_batches_and_a_slow_one_does_not(w, batches, mo
 async def test_a_corrupt_block_in_a_batch_is_quarantined_and_never_sent(w, batches):
     content = pattern(20 * BLOCK)
     version = await w.put(b"key", content)
-    for path in (w.directory / "data").glob("??/??/*"):
-        if path.read_bytes() == content[10 * BLOCK : 11 * BLOCK]:
-            path.write_bytes(bytes(BLOCK))
+    (copy,) = (each for each in w.stored() if each.read() == content[10 * BLOCK : 11 * BLOCK])
+    copy.overwrite(bytes(BLOCK))
     stream = await w.objects.read(w.bucket.id, version, 0, version.size)
     assert b"".join([await anext(stream) for _ in range(10)]) == content[: 10 * BLOCK]
     with pytest.raises(BlockCorrupt):

@@ -147,16 +147,16 @@ async def test_a_full_disk_fails_the_put_and_leaves_nothing(
     w: World, monkeypatch: pytest.MonkeyPatch, batch_blocks: int, reads_max: int
 ) -> None:
     w.storage.options = replace(w.storage.options, batch_blocks=batch_blocks)
-    put, calls = w.files._io.put, 0
+    choose, calls = w.files._io.choose_directory, 0
 
     def full(*args: object, **more: object) -> object:
         nonlocal calls
         calls += 1
         if calls > 2:
             raise DiskFull
-        return put(*args, **more)  # type: ignore[arg-type]
+        return choose(*args, **more)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(w.files._io, "put", full)
+    monkeypatch.setattr(w.files._io, "choose_directory", full)
     body = Bytes(pattern(50 * BLOCK))
     with pytest.raises(DiskFull):
         await w.put(b"key", body)
@@ -210,10 +210,8 @@ async def test_a_cancelled_last_write_is_not_taken_back(
 async def test_a_damaged_block_breaks_the_answer(w: World) -> None:
     content = pattern(3 * BLOCK)
     version = await w.put(b"key", content)
-    files = sorted((w.directory / "data").glob("??/??/*"))
-    for path in files:
-        if path.suffix == "" and path.read_bytes() == content[BLOCK : 2 * BLOCK]:
-            path.write_bytes(b"\0" * BLOCK)
+    (copy,) = (each for each in w.stored() if each.read() == content[BLOCK : 2 * BLOCK])
+    copy.overwrite(bytes(BLOCK))
     stream = await w.objects.read(w.bucket.id, version, 0, version.size)
     got = b""
     with pytest.raises((BlockCorrupt, BlockMissing)):

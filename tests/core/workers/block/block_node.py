@@ -1,4 +1,4 @@
-"""One simulated node with real tables and block files, for testing the block workers.
+"""One simulated node with real tables and packs, for testing the block workers.
 
 Everything runs in virtual time on simulated disks: `run(scenario(), seed)`.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import BlockName, StoredBlock
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.pacing import TransferCost
 from garage_lite.core.block.refcount import Reference, references
@@ -17,7 +17,7 @@ from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.files import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
@@ -32,9 +32,10 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.ports import Entropy
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.variables import LiveVariables
-from tests.core.blocks_on_disk import named
+from tests.core.blocks_on_disk import named, open_packed
 from tests.core.tables_on_disk import lone_tables
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
@@ -53,6 +54,9 @@ async def always_used(block: BlockHash) -> BlockUse:
 
 class Node:
     """A simulated node. `peer` holds the blocks that it can fetch from other nodes."""
+
+    writes_packs = True
+    """The `block_format` fixture turns this off, as it is during the trial run of an update."""
 
     def __init__(
         self,
@@ -80,7 +84,12 @@ class Node:
 
     @classmethod
     async def open(
-        cls, files: SimFiles | None = None, directories: dict[str, int] | None = None
+        cls,
+        files: SimFiles | None = None,
+        directories: dict[str, int] | None = None,
+        *,
+        packs: bool | None = None,
+        read_only: Sequence[str] = (),
     ) -> Node:
         files = files or SimFiles()
         entropy = SimEntropy(len(files.journal))
@@ -90,8 +99,12 @@ class Node:
         replica = Replica(metadata)
         node = cls(files, metadata, replica, lone_tables(replica, SimClock(), entropy), entropy)
         wanted = [DataDirectory(p, c) for p, c in (directories or {"/data": 1}).items()]
+        wanted += [DataDirectory(path, read_only=True) for path in read_only]
         options = BlockOptions(reserve_bytes=0)
-        blocks = await BlockFiles.open(files, wanted, node.state, entropy, options)
+        packs = cls.writes_packs if packs is None else packs
+        blocks = await open_packed(
+            files, wanted, replica, node.state, node.clock, entropy, options, packs=packs
+        )
         node.store = BlockStore(
             node.replica,
             node.tables,
@@ -128,7 +141,7 @@ class Node:
         return StoredBlock(False, [self.peer[block]])
 
     async def put(self, plain: bytes, data: int) -> BlockHash:
-        """Write a reference and the file under the block's lock, as the store's operations do."""
+        """Write a reference and the block under the block's lock, as the store's operations do."""
         block = named(plain)
         async with self.store.locks.hold(block):
             await self.refer(block, data)
@@ -145,9 +158,25 @@ class Node:
         await self.tables.write([Update(block_ref_row(block, data_id(data)), row)])
 
     async def orphan(self, plain: bytes) -> BlockHash:
-        """Write a block file that no row refers to."""
+        """Write a block that no row refers to."""
         await self.store.files.put(named(plain), [plain], compress=False, verify=False)
         return named(plain)
+
+    def position(self, block: BlockHash) -> tuple[str, int]:
+        """Return the path of the file that holds a block, and the offset of the block in it."""
+        if at := self.store.files.index.location(block):
+            (path,) = (path for path in self.disk.paths() if at.pack.hex() in path)
+            return path, at.start
+        (path,) = (path for path in self.disk.paths() if block.hex() in path)
+        return path, 0
+
+    def rot(self, block: BlockHash, offset: int) -> None:
+        path, start = self.position(block)
+        self.disk.rot(path, start + offset)
+
+    async def copies(self) -> list[BlockName]:
+        """Return the name of every copy of a block, including quarantined ones."""
+        return [copy.name async for copy in walk(self.store)]
 
     def references(self, block: BlockHash) -> list[Reference]:
         return references(self.tables.durable().with_prefix(block_refs_prefix(block)))

@@ -16,6 +16,8 @@ from tests.core.workers.block.block_node import Node
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
+pytestmark = pytest.mark.usefixtures("block_format")
+
 FILES = 30
 ONE = {"/one": 1}
 TWO = {"/one": 1, "/two": 2}

@@ -133,8 +133,7 @@ def test_a_corrupt_block_is_healed_from_a_peer() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
         node.peer[block] = A
-        (path,) = (path for path in node.disk.paths() if block.hex() in path)
-        node.disk.rot(path, 5)
+        node.rot(block, 5)
         with pytest.raises(Exception, match="corrupt"):
             await node.store.files.get(block)
         await node.drain()
@@ -196,15 +195,16 @@ def test_a_row_that_cannot_be_read_deletes_nothing() -> None:
     run(scenario())
 
 
-def test_a_deletion_that_fails_is_tried_again() -> None:
+def test_a_deletion_that_fails_is_tried_again(block_format) -> None:
     async def scenario() -> None:
         node = await Node.open()
-        block = await node.put(A, 1)
+        block = await node.put(noise(0, 20_000), 1)
         await node.forget(block, 1)
         await asyncio.sleep(601)
-        node.disk.fail_if(lambda call, _: errno.EIO if call == "remove" else 0)
+        node.disk.fail_if(lambda call, _: errno.EIO if call in ("remove", "punch_hole") else 0)
         await node.drain()
-        assert node.store.files.has(block)
+        # A packed block leaves the index before its space is freed.
+        assert node.store.files.has(block) == (block_format == "single files")
         assert len(await failed_entries(node.store)) == 1
         node.disk.fail_if(None)
         await node.settle(3)

@@ -18,6 +18,8 @@ from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node
 from tests.sim.harness.loop import run
 
+pytestmark = pytest.mark.usefixtures("block_format")
+
 FILES = 12
 TWO = {"/data": 1, "/more": 1}
 
@@ -89,8 +91,7 @@ def test_rot_is_set_aside_counted_and_healed() -> None:
         node = await filled()
         for number in (3, 5):
             block = named(noise(number, 40))
-            (path,) = (path for path in node.disk.paths() if block.hex() in path)
-            node.disk.rot(path, 7)
+            node.rot(block, 7)
             node.peer[block] = noise(number, 40)
         scrub = scrub_of(node)
         await scrub.command("start")
@@ -103,7 +104,7 @@ def test_rot_is_set_aside_counted_and_healed() -> None:
         await scrub.command("start")
         await steps(scrub)
         assert scrub.state.corruptions == 2
-        assert not [path for path in node.disk.paths() if path.endswith(".corrupted")]
+        assert not [name for name in await node.copies() if name.corrupted]
         assert node.entries() == 0
 
     run(scenario())
@@ -133,14 +134,13 @@ def test_a_bad_file_that_nobody_misses_is_dropped() -> None:
     async def scenario() -> None:
         node = await Node.open()
         orphan = await node.orphan(b"nobody's")
-        (path,) = (path for path in node.disk.paths() if orphan.hex() in path)
-        node.disk.rot(path, 0)
+        node.rot(orphan, 0)
         scrub = scrub_of(node)
         for _ in range(2):
             await scrub.command("start")
             await steps(scrub)
             await node.settle()
-        assert not [path for path in node.disk.paths() if orphan.hex() in path]
+        assert not await node.copies()
 
     run(scenario())
 
@@ -220,8 +220,7 @@ def test_rot_that_a_read_meets_counts_too() -> None:
         node = await filled()
         scrub = scrub_of(node)
         block = named(noise(3, 40))
-        (path,) = (path for path in node.disk.paths() if block.hex() in path)
-        node.disk.rot(path, 7)
+        node.rot(block, 7)
         with pytest.raises(BlockCorrupt):
             await node.store.files.get(block)
         assert scrub.state.corruptions == 1 and scrub_of(node).state.corruptions == 1
@@ -240,7 +239,7 @@ def test_unreadable_files_are_reported_and_left_where_they_are() -> None:
         assert await steps(scrub) == FILES
         await node.drain()
         assert scrub.state.corruptions == FILES
-        assert f"{FILES} files could not be read" in scrub.progress().freeform[1]
+        assert f"{FILES} blocks or folders could not be read" in scrub.progress().freeform[1]
         assert len(await failed_entries(node.store)) == FILES
         node.disk.fail_if(None)
         await node.settle(3)  # the read errors were transient
@@ -250,6 +249,7 @@ def test_unreadable_files_are_reported_and_left_where_they_are() -> None:
     run(scenario())
 
 
+@pytest.mark.parametrize("block_format", ["single files"], indirect=True)
 def test_a_folder_that_can_not_be_read_stops_no_run() -> None:
     async def scenario() -> None:
         node = await filled()
@@ -289,8 +289,7 @@ def test_what_a_bad_sector_took_is_written_again() -> None:
     async def scenario() -> None:
         node = await filled()
         block = named(noise(3, 40))
-        (path,) = (path for path in node.disk.paths() if block.hex() in path)
-        node.disk.spoil(path, 0)
+        node.disk.spoil(*node.position(block))
         node.peer[block] = noise(3, 40)
         scrub = scrub_of(node)
         await scrub.command("start")
@@ -308,14 +307,13 @@ def test_what_a_bad_sector_took_and_nobody_needs_is_removed() -> None:
     async def scenario() -> None:
         node = await filled()
         block = named(noise(3, 40))
-        (path,) = (path for path in node.disk.paths() if block.hex() in path)
         await node.forget(block, 3)
-        node.disk.spoil(path, 0)
+        node.disk.spoil(*node.position(block))
         scrub = scrub_of(node)
         await scrub.command("start")
         assert await steps(scrub) == FILES
         await node.settle()
-        assert path not in node.disk.paths() and node.entries() == 0
+        assert block not in [name.block for name in await node.copies()] and node.entries() == 0
 
     run(scenario())
 
@@ -374,6 +372,7 @@ def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.Mo
     run(scenario())
 
 
+@pytest.mark.parametrize("block_format", ["single files"], indirect=True)
 def test_empty_leaf_directories_are_removed() -> None:
     async def scenario() -> None:
         node = await Node.open()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 from dataclasses import replace
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -23,6 +22,7 @@ from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.net.mesh.mesh_world import nodes, until
+from tests.stored_blocks import Stored, stored_blocks
 from tests.web.admin.conftest import HERE, lone
 from tests.web.admin.handlers.test_objects import put
 from tests.web.admin.handlers.test_peers import beside
@@ -90,12 +90,12 @@ async def test_a_disk_whose_writes_fail(lone, monkeypatch):
     assert await verdicts(lone.context) == ALL_WELL
 
 
-@pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_bytes(b"rotten")])
+@pytest.mark.parametrize("harm", [Stored.lose, Stored.damage, lambda copy: copy.path.unlink()])
 async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tmp_path):
     await lay_out(lone, "z")
     bucket = await lone.bucket()
     await put(lone, bucket, b"a", CONTENT)
-    harm(next(tmp_path.rglob(f"{BLOCK.hex()}*")))
+    harm(stored_blocks(tmp_path / "data")[BLOCK])
     with pytest.raises(StorageFailed) as caught:
         await lone.context.storage.blocks.get(BLOCK)
     answer = as_s3_error(caught.value)

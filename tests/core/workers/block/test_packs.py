@@ -1,0 +1,265 @@
+"""Tests the workers that compact packs and convert single files, on a simulated node."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+
+import pytest
+
+from garage_lite.core.disk.pack import compaction, rescan, store
+from garage_lite.core.errors import BlockCorrupt, StorageFailed
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.workers.block import convert
+from garage_lite.core.workers.block.convert import ConversionWorker
+from garage_lite.core.workers.block.packs import PackWorker
+from garage_lite.core.workers.runtime.runner import WorkerState
+from tests.core.blocks_on_disk import named, noise
+from tests.core.workers.block.block_node import Node
+from tests.sim.harness.loop import run
+
+CONTENTS = [noise(number, 3000) for number in range(24)]
+KEPT = CONTENTS[::4]
+
+
+@pytest.fixture(autouse=True)
+def short_steps(monkeypatch):
+    monkeypatch.setattr(compaction, "STEP_BYTES", 16_000)
+    monkeypatch.setattr(rescan, "STEP_BYTES", 16_000)
+    monkeypatch.setattr(convert, "STEP_FILES_MAX", 5)
+
+
+async def filled(**options):
+    node = await Node.open(**options)
+    for number, content in enumerate(CONTENTS):
+        await node.put(content, number)
+    return node
+
+
+async def restarted(node, *directories, **options):
+    await node.close()
+    return await Node.open(node.disk, *directories, **options)
+
+
+async def with_garbage():
+    """Return a node with a sealed pack that is mostly garbage, and its worker."""
+    node = await restarted(await filled())
+    for content in set(CONTENTS) - set(KEPT):
+        await node.store.files.delete(named(content))
+    return node, PackWorker(node.store, node.store.files)
+
+
+async def unconverted():
+    node = await restarted(await filled(packs=False))
+    return node, conversion_of(node)
+
+
+def conversion_of(node):
+    return ConversionWorker(node.store, node.store.files, node.variables)
+
+
+async def finish(worker):
+    """Run a worker until it has nothing to do, and return its steps."""
+    steps = [await worker.work()]
+    while steps[-1].state not in (WorkerState.IDLE, WorkerState.DONE):
+        steps.append(await worker.work())
+        assert len(steps) < 1000
+    return steps
+
+
+async def check(node, contents):
+    assert [await node.store.files.get(named(each)) for each in contents] == contents
+
+
+def packs(node):
+    return {path: node.disk.file_size(path) for path in node.disk.paths() if path.endswith(".pack")}
+
+
+def single_files(node):
+    return [path for path in node.disk.paths() if len(path.rpartition("/")[2]) >= 64]
+
+
+def unmount(node):
+    node.disk.rename("/data", "/away")
+    node.disk.make_directory("/data")
+
+
+def mount(node):
+    node.disk.remove_directory("/data")
+    node.disk.rename("/away", "/data")
+
+
+@pytest.mark.parametrize("is_short", [False, True])
+def test_compaction_rests_unless_space_is_short(is_short):
+    async def scenario():
+        node, worker = await with_garbage()
+        (old,) = packs(node)
+        if is_short:
+            node.store.files.space.disk_error("disk full")
+        *steps, _ = await finish(worker)
+        assert len(steps) > 3
+        assert {step.state for step in steps} == {
+            WorkerState.BUSY if is_short else WorkerState.THROTTLED
+        }
+        assert old not in packs(node) and sum(packs(node).values()) <= 4096 * len(KEPT)
+        assert len(await finish(worker)) == 1
+        await check(node, KEPT)
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("steps_before", [0, 2, 4])
+def test_a_hold_stops_compaction_until_it_ends(steps_before):
+    async def scenario():
+        node, worker = await with_garbage()
+        (old,) = packs(node)
+        for _ in range(steps_before):
+            await worker.work()
+        with node.store.leases.hold_all_blocks():
+            before = packs(node), node.disk.used_bytes()
+            await finish(worker)
+            assert packs(node) == before[0] and node.disk.used_bytes() >= before[1]
+        await finish(worker)
+        assert old not in packs(node)
+        await check(node, KEPT)
+
+    run(scenario())
+
+
+def test_the_worker_indexes_what_the_start_left(monkeypatch):
+    async def scenario():
+        node = await filled()
+        await node.close()
+        node.disk.rename("/meta", "/lost")
+        node.disk.remove("/data/garage-lite-marker")
+        node.disk.open("/data/garage-lite-marker", OpenMode.CREATE).close()
+        node = await Node.open(node.disk)
+        files, worker = node.store.files, PackWorker(node.store, node.store.files)
+        assert "1 pack files are left to index" in worker.progress().freeform
+        await check(node, CONTENTS[:1])
+        for ask in (files.get, lambda block: files.absent([block])):
+            with pytest.raises(StorageFailed, match="still indexing"):
+                await ask(named(CONTENTS[-1]))
+        await node.put(b"meanwhile", 99)
+        assert (await finish(worker))[0].state is WorkerState.BUSY
+        await check(node, [*CONTENTS, b"meanwhile"])
+        assert len(worker.progress().freeform) == 1
+
+    monkeypatch.setattr(store, "STARTUP_SCAN_BYTES", 20_000)
+    run(scenario())
+
+
+def test_the_blocks_of_a_lost_pack_are_fetched_again():
+    async def scenario():
+        node = await filled()
+        await node.close()
+        node.disk.remove(*packs(node))
+        node = await Node.open(node.disk)
+        node.peer = {named(content): content for content in CONTENTS}
+        await finish(PackWorker(node.store, node.store.files))
+        assert not list(node.store.files.index.states())
+        await node.drain()
+        assert (node.fetches, node.entries()) == (len(CONTENTS), 0)
+        await check(node, CONTENTS)
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("steps_before", range(5))
+@pytest.mark.parametrize(("make", "contents"), [(with_garbage, KEPT), (unconverted, CONTENTS)])
+def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):
+    async def scenario():
+        node, worker = await make()
+        old = {*packs(node), *single_files(node)}
+        for _ in range(steps_before):
+            await worker.work()
+        unmount(node)
+        with pytest.raises(StorageFailed):
+            await finish(worker)
+        assert node.disk.names("/data") == []
+        mount(node)
+        await finish(worker)
+        assert not old & set(node.disk.paths())
+        await check(node, contents)
+
+    run(scenario())
+
+
+def test_a_read_only_directory_is_not_changed():
+    async def scenario():
+        node, _ = await with_garbage()
+        node = await restarted(node, packs=False)
+        await node.put(b"a single file", 99)
+        node = await restarted(node, {"/new": 1}, read_only=["/data"])
+        before = packs(node), single_files(node)
+        node.disk.fail_if(
+            lambda call, path: (
+                errno.EROFS
+                if path.startswith("/data")
+                and call in ("write", "truncate", "remove", "punch_hole")
+                else 0
+            )
+        )
+        await finish(PackWorker(node.store, node.store.files))
+        await finish(conversion_of(node))
+        assert (packs(node), single_files(node)) == before
+        await check(node, [*KEPT, b"a single file"])
+
+        node.disk.fail_if(None)
+        node = await restarted(node, {"/new": 1, "/data": 1})
+        await finish(PackWorker(node.store, node.store.files))
+        assert not before[0].keys() & packs(node).keys(), "it is compacted once it is writable"
+
+    run(scenario())
+
+
+def test_conversion_is_paced_and_continues_after_a_restart():
+    async def scenario():
+        node, worker = await unconverted()
+        step = await worker.work()
+        assert step.state is WorkerState.THROTTLED and step[1] > 0
+        assert len(single_files(node)) == len(CONTENTS) - 5
+        node = await restarted(node)
+        assert (await finish(conversion_of(node)))[-1].state is WorkerState.DONE
+        assert not single_files(node) and not node.store.files.has_single_files
+        await check(node, CONTENTS)
+
+    run(scenario())
+
+
+def test_conversion_waits_for_a_final_update_and_for_holds():
+    async def scenario():
+        node = await filled(packs=False)
+        worker = conversion_of(node)
+        assert (await worker.work()).state is WorkerState.IDLE
+        assert "waiting until the update is final" in worker.progress().freeform
+        await node.store.files.enable_packs()
+        with node.store.leases.hold_all_blocks():
+            assert (await worker.work()).state is WorkerState.IDLE
+        assert not packs(node)
+        await finish(worker)
+        assert worker.progress().freeform == [f"{len(CONTENTS)} block files moved into packs"]
+
+    run(scenario())
+
+
+def test_conversion_leaves_bad_files_and_revives_no_deleted_block():
+    async def scenario():
+        node, worker = await unconverted()
+        rotten, unreadable, *others = CONTENTS
+        node.rot(named(rotten), 7)
+        node.disk.spoil(*node.position(named(unreadable)))
+
+        async def delete():
+            for content in others[::2]:
+                await node.store.files.delete(named(content))
+
+        await asyncio.gather(finish(worker), delete())
+        assert sorted(path.endswith(".corrupted") for path in single_files(node)) == [False, True]
+        assert node.store.entry(named(rotten)) is not None
+        with pytest.raises((BlockCorrupt, StorageFailed)):
+            await node.store.files.get(named(rotten))
+        assert not any(node.store.files.has(named(content)) for content in others[::2])
+        await check(node, others[1::2])
+
+    run(scenario())
