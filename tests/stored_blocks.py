@@ -57,16 +57,18 @@ def single_files(directory):
     return sorted(path for path in Path(directory).glob("??/??/*") if parse_name(path.name))
 
 
+def records_in(path, offset=0):
+    """Yield the hash and position of each intact record of a pack, from `offset` on."""
+    with suppress(FileNotFoundError), closing(LocalFiles().open(str(path), OpenMode.READ)) as file:
+        for finding, _, record in scan_pack(file, parse_pack_name(path.name), offset):
+            if finding is Finding.GOOD:
+                yield record.block, Stored(path, record.location.start, record.location.length)
+
+
 def stored_copies(directory):
     """Yield the hash and position of each intact record in order, and of each single file."""
     for path in pack_files(directory):
-        with (
-            suppress(FileNotFoundError),
-            closing(LocalFiles().open(str(path), OpenMode.READ)) as file,
-        ):
-            for finding, _, record in scan_pack(file, parse_pack_name(path.name)):
-                if finding is Finding.GOOD:
-                    yield record.block, Stored(path, record.location.start, record.location.length)
+        yield from records_in(path)
     for path in single_files(directory):
         with suppress(FileNotFoundError):
             yield parse_name(path.name).block, Stored(path, 0, path.stat().st_size)

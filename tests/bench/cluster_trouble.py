@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import random
 import threading
 import time
@@ -18,7 +19,7 @@ from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
 from tests.cluster.load import client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled
 from tests.sigv4 import Reply
-from tests.stored_blocks import stored_copies
+from tests.stored_blocks import pack_files, records_in
 
 MIB = 2**20
 CALLERS = 40
@@ -32,6 +33,8 @@ SMALL_OBJECTS = 4000
 LOADERS = 4
 LOAD_BYTES = 3 * MIB
 MOVED_SECONDS = 600.0
+_SCANNED: dict[Path, tuple[int, int, dict[bytes, int]]] = {}
+"""By pack: its allocated sectors, the end of its last record, and the sizes of its blocks."""
 
 
 # --- unresponsive node
@@ -194,5 +197,19 @@ def is_moved(cluster: ProcessCluster, wanted: set[str]) -> bool:
 
 
 def blocks_of(node: ClusterNode) -> dict[bytes, int]:
-    """Return the stored sizes of the node's blocks, by hash. This reads all of them."""
-    return {block: copy.length for block, copy in stored_copies(node.directory / "data")}
+    """Return the stored sizes of the node's blocks, by hash.
+
+    So that polling adds little load, a pack is read from its start again only if it has shrunk.
+    """
+    found = {}
+    for path in pack_files(node.directory / "data"):
+        with contextlib.suppress(FileNotFoundError):
+            allocated = path.stat().st_blocks
+            before, end, sizes = _SCANNED.get(path, (0, 0, {}))
+            if allocated < before:
+                end, sizes = 0, {}
+            for block, copy in records_in(path, end):
+                sizes[block], end = copy.length, copy.start + copy.length
+            _SCANNED[path] = allocated, end, sizes
+            found |= sizes
+    return found

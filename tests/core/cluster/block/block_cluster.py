@@ -103,10 +103,11 @@ class BlockCluster:
         )
 
     def rot(self, number: int, block: BlockHash) -> None:
-        """Corrupt the file of a block on a node's disk."""
+        """Corrupt the record of a block on a node's disk."""
         files = self.cluster.nodes[number].files
-        (path,) = (path for path in files.paths() if block.hex() in path)
-        files.rot(path, 5)
+        at = self.node(number).storage.blocks.store.files.index.location(block)
+        (path,) = (path for path in files.paths() if at.pack.hex() in path)
+        files.rot(path, at.start + 5)
 
 
 @asynccontextmanager

@@ -426,13 +426,15 @@ def test_a_file_stays_nowhere_where_a_failing_disk_took_its_reference() -> None:
             )
             block = await w.put(0, A, 1)
             await asyncio.sleep(1)
-            assert any(block.hex() in path for path in node.files.paths())
+            (pack,) = (path for path in node.files.paths() if path.endswith(".pack"))
+            assert node.files.file_size(pack) > 0
             await w.forget(0, block, 1)
             node.files.fail_if(None)
             node.kill(power=False)
             await node.start()
             await asyncio.sleep(1000)
             assert w.holders(block) == []
+            assert pack not in node.files.paths()
 
     run(scenario())
 
