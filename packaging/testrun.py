@@ -60,7 +60,7 @@ REQUIREMENTS: Final = {
             "rclone": "rclone",
         }
     ),
-    "power-cuts": Requirements({}),
+    "power-cuts": Requirements({"mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}),
     "browser": Requirements(_BROWSER, node_modules=True),
     "applications": Requirements(
         {

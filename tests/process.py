@@ -93,13 +93,17 @@ class NodeProcess:
     def endpoint(self) -> str:
         return f"http://127.0.0.1:{self.s3_port}"
 
-    def start(self) -> None:
-        """Start the node and wait until its S3 listener responds."""
+    def launch(self) -> None:
+        """Start the node without waiting for it."""
         assert self.process is None, "already running"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [*self._command(), "server"], stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
+
+    def start(self) -> None:
+        """Start the node and wait until its S3 listener responds."""
+        self.launch()
         deadline = time.monotonic() + READY_SECONDS_MAX
         while not self._answers():
             assert self.process.poll() is None, f"ended at start:\n{self.log_tail()}"

@@ -10,6 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.conftest import need
+from tests.durability.power import own_mounts
+
 PAGE = 4096
 
 
@@ -37,3 +40,26 @@ def fill_up(path: Path) -> None:
     with path.open("ab", buffering=0) as file, contextlib.suppress(OSError):
         while file.write(bytes(PAGE)):
             pass
+
+
+@contextlib.contextmanager
+def exfat_disk(file: Path, directory: Path, mib: int) -> Iterator[None]:
+    """Mount an exFAT disk, which has no holes. Skip the test if mounting is not permitted."""
+    if os.geteuid() != 0 or not os.path.exists("/dev/fuse"):
+        pytest.skip("exFAT can be mounted only by root, with FUSE")
+    need("mkfs.exfat", "mount.exfat-fuse")
+    directory.mkdir()
+    with file.open("wb") as content:
+        content.truncate(mib << 20)
+    subprocess.run(["mkfs.exfat", file], check=True, capture_output=True)
+    with own_mounts(), contextlib.ExitStack() as stack:
+        attached = subprocess.run(["losetup", "-f", "--show", file], capture_output=True, text=True)
+        if attached.returncode:
+            pytest.skip("this machine has no loop devices")
+        device = attached.stdout.strip()
+        stack.callback(subprocess.run, ["losetup", "-d", device], check=True)
+        mount = ["mount.exfat-fuse", device, directory]
+        if subprocess.run(mount, capture_output=True).returncode:
+            pytest.skip("this machine mounts no FUSE file systems")
+        stack.callback(subprocess.run, ["umount", directory], check=True)
+        yield

@@ -5,8 +5,8 @@ Compaction handles the rest, one pack at a time:
 
 1. If the pack takes more than 1.2 times its live records, the gaps between them are punched.
 2. If it still does, or is mostly holes, its records are appended to the open pack, last one first,
-   and it is cut shorter after each step. This needs free space for only one step, so it also works
-   on a full disk and on a file system without holes.
+   and it is cut shorter after each step. This needs free space for only one step, which the holes
+   or the directory's reserve provide on a full disk.
 3. A pack without live records is removed.
 
 A record is moved by changing its location in the index after the copy is synced, unless the block

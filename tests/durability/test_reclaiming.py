@@ -1,0 +1,180 @@
+"""Tests reclaiming and conversion on real disks that fill up or lose power, with defaults."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import shutil
+import time
+from functools import partial
+
+import pytest
+
+from garage_lite.core.block.space import is_low
+from tests import process
+from tests.durability.power import cut_power, disk
+from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
+from tests.durability.test_full_power_cut import BUCKET, MIB, Work, check, delete, put
+from tests.durability.test_kill import begun, connect
+from tests.process import NodeProcess
+from tests.release.nodes import program
+from tests.release.test_rolling_upgrade import released_tree  # noqa: F401
+from tests.stored_blocks import pack_bytes, pack_files, single_files
+
+DISK_MIB = 128
+SMALL_BYTES = 8000
+PROMISED_SECONDS = 60
+"""A refused client is told that the space of deleted objects is usable within a minute."""
+CUTS = 3
+
+
+def until(condition, node, seconds=120, pause=0.2):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, node.log_tail()
+        time.sleep(pause)
+
+
+def names(prefix):
+    return (f"{prefix}/{number:05}" for number in itertools.count())
+
+
+def is_compact(node, live_bytes):
+    """One whole pack is allowed on top, but that would be more than these disks hold."""
+    return pack_bytes(node.directory / "data") <= 1.25 * live_bytes + MIB / 4
+
+
+def check_all(node, key, *objects):
+    with contextlib.closing(connect(node, key)) as client:
+        check(client, *objects)
+
+
+@contextlib.contextmanager
+def node_on(kind, tmp_path):
+    """Provide a stopped node. On exFAT, which has no holes, are only the blocks."""
+    root = tmp_path / "disk"
+    with contextlib.ExitStack() as stack:
+        if kind == "tmpfs":
+            stack.enter_context(small_disk(root, DISK_MIB))
+        elif kind == "ext4":
+            stack.enter_context(disk(tmp_path / "disk.img", root, DISK_MIB))
+        else:
+            root.mkdir()
+            stack.enter_context(exfat_disk(tmp_path / "disk.img", root / "data", DISK_MIB))
+        node = NodeProcess(root)
+        node.log = tmp_path / "log"
+        stack.callback(node.kill)
+        yield node
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("kind", "size"),
+    [*itertools.product(["tmpfs", "ext4"], [SMALL_BYTES, 1_500_000]), ("exfat", SMALL_BYTES)],
+)
+def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
+    with node_on(kind, tmp_path) as node:
+        key = begun(node, BUCKET)
+        count = max(8 * MIB // size, 15)
+        stored = Work(node, key, itertools.islice(names("old"), count), put(size)).wait()
+        assert len(stored) == count
+        ballast = node.directory / "data" / "ballast"
+        fill_up(ballast)
+        if kind == "exfat":
+            # Without holes, compaction needs the 1% that the node itself always leaves free.
+            os.truncate(ballast, ballast.stat().st_size - shutil.disk_usage(ballast).total // 101)
+        assert not Work(node, key, ["refused"], put(size)).wait()
+
+        kept = sorted(stored)[::3]
+        gone = sorted(set(stored) - set(kept))
+        assert len(Work(node, key, gone, delete).wait()) == len(gone)
+        with contextlib.closing(connect(node, key)) as client:
+            until(lambda: put(size)(client, "again"), node, PROMISED_SECONDS)
+        kept.append("again")
+        until(lambda: is_compact(node, len(kept) * size), node)
+        check_all(node, key, kept, size, gone[:50])
+
+
+def has_moved_records(pack, size):
+    """Return whether compaction has cut a step off a pack of `size` bytes, or has removed it."""
+    try:
+        return pack.stat().st_size < size - MIB
+    except FileNotFoundError:
+        return True
+
+
+@pytest.mark.timeout(600)
+def test_power_cuts_while_space_is_reclaimed(tmp_path):
+    """The first cut follows the first hole, and the others each follow a step of compaction."""
+    large = 200_000
+    with disk(tmp_path / "disk.img", tmp_path / "disk", DISK_MIB) as power:
+        node = NodeProcess(power.directory)
+        node.log = tmp_path / "log"
+        data = node.directory / "data"
+        try:
+            key = begun(node, BUCKET)
+            works = {
+                size: Work(node, key, itertools.islice(names(size), count), put(size))
+                for size, count in ((SMALL_BYTES, 400), (large, 100))
+            }
+            stored = {size: sorted(work.wait()) for size, work in works.items()}
+            (first,) = pack_files(data)
+            assert is_low(free_bytes(data), DISK_MIB * MIB), "or deleted blocks stay ten minutes"
+            os.sync()
+            kept = {size: some[::5] for size, some in stored.items()}
+            gone = [name for size in stored for name in stored[size] if name not in kept[size]]
+            assert len(Work(node, key, gone, delete).wait()) == len(gone)
+
+            allocated = pack_bytes(data)
+            until(lambda: pack_bytes(data) < allocated, node, pause=0.001)
+            cut_power(node, power)
+            cuts_in_compaction = 0
+            while first.exists() and cuts_in_compaction < CUTS:
+                size = first.stat().st_size
+                node.launch()
+                until(partial(has_moved_records, first, size), node, pause=0.001)
+                cut_power(node, power)
+                cuts_in_compaction += first.exists()
+            assert cuts_in_compaction
+            node.start()
+            until(lambda: is_compact(node, sum(size * len(kept[size]) for size in kept)), node)
+            for size, some in kept.items():
+                check_all(node, key, some, size, gone[::20])
+        finally:
+            node.kill()
+
+
+@pytest.mark.timeout(600)
+def test_power_cuts_while_single_files_are_converted(tmp_path, released_tree):  # noqa: F811
+    with disk(tmp_path / "disk.img", tmp_path / "disk", 2 * DISK_MIB) as power:
+        node = NodeProcess(power.directory)
+        node.log = tmp_path / "log"
+        data = node.directory / "data"
+        try:
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(process, "PROGRAM", program(released_tree))
+                key = begun(node, BUCKET)
+                stored = {
+                    size: Work(node, key, itertools.islice(names(size), count), put(size)).wait()
+                    for size, count in ((SMALL_BYTES, 300), (1_500_000, 20))
+                }
+                node.stop()
+            os.sync()
+            assert len(single_files(data)) == 340 and not pack_files(data)
+            cuts_in_conversion = 0
+            while (left := single_files(data)) and cuts_in_conversion < CUTS:
+                node.launch()
+                # Files are converted in this order. Each cut comes at another point of a step.
+                watched = left[min(10 + 20 * cuts_in_conversion, len(left) - 1)]
+                until(lambda path=watched: not path.exists(), node, pause=0.001)
+                cut_power(node, power)
+                cuts_in_conversion += bool(single_files(data))
+            assert cuts_in_conversion
+            node.start()
+            until(lambda: not single_files(data), node)
+            until(lambda: is_compact(node, sum(size * len(stored[size]) for size in stored)), node)
+            for size, some in stored.items():
+                check_all(node, key, some, size)
+        finally:
+            node.kill()
