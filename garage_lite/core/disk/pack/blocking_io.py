@@ -106,7 +106,7 @@ class PackIo:
         with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
             return file.read_at(at.offset, HEADER_BYTES) == encode_header(record)
 
-    # --- freeing space. None of it needs to be durable.
+    # --- freeing space. Holes and truncation are durable only after `sync`.
 
     def punch(self, pack: bytes, ranges: Iterable[tuple[int, int]]) -> None:
         """Free the whole pages within each range [start, end), if the file system can."""
@@ -130,6 +130,14 @@ class PackIo:
         with closing(file), self.changing(pack):
             if file.size() > size:
                 file.truncate(size)
+
+    def sync(self, pack: bytes) -> None:
+        """Sync a pack that is not open for appending, unless it is missing or read-only."""
+        if self.directory_of(pack).read_only:
+            return
+        path = self.path_of(pack)
+        with suppress(FileNotFoundError), closing(self.files.open(path, OpenMode.READ)) as file:
+            file.sync()
 
     def remove(self, pack: bytes) -> None:
         """Remove a pack durably, so that its records do not return after a power cut."""

@@ -62,12 +62,13 @@ async def move_records(
     def changes(write: PackWrite) -> list[Change]:
         found: list[Change] = []
         for ((block, old), _), new in zip(records, write.appended, strict=True):
-            if index.latest(record_row(old.pack, old.offset)) is None:
-                continue  # deleted or replaced meanwhile
-            found.append(Removal(record_row(old.pack, old.offset)))
+            is_listed = index.latest(record_row(old.pack, old.offset)) is not None
+            if is_listed:
+                found.append(Removal(record_row(old.pack, old.offset)))
             current = index.latest_location(block)
-            # The two tables can disagree only after damage to the metadata.
-            if current is None or current[:2] == old[:2]:
+            # The block may have been deleted or replaced meanwhile. After damage to the metadata,
+            # only one of the two tables may say that it was not.
+            if is_listed if current is None else current[:2] == old[:2]:
                 location = new.record.location._replace(quarantined=(current or old).quarantined)
                 found.append(set_location(Record(block, location)))
         return found + write.state_rows()
@@ -163,6 +164,9 @@ class PackCompaction:
                 yield
             if self._must_stop(pack):
                 return
+        if open_pack is None:
+            # Otherwise a power cut could undo the holes, and leave no request to punch them again.
+            await self._packs.run(partial(self._io.sync, pack))
         row = garbage_row(pack)
         await self._index.update(
             lambda: [Removal(row)] if self._index.latest(row) == request else []

@@ -173,6 +173,8 @@ class PackRescan:
                     file.sync()
                     files.sync_directory(f"{directory.path}/{FOLDER}")
                     files.sync_directory(directory.path)
+                    # After a failed sync, the cache has pages that no sync will write.
+                    files.uncache(self._io.path_of(pack), offset)
                 for finding, end, record in scan_pack(file, pack, offset):
                     is_unreadable |= finding is Finding.UNREADABLE
                     if record is not None:
