@@ -36,12 +36,13 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         # One case of each simulated power cut
         "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged[0]",
         "tests/core/disk/block/test_crashes.py::test_a_power_cut_at_any_moment_loses_nothing_acknowledged[0]",
+        "tests/core/disk/pack/test_crashes.py::test_a_power_cut_at_any_point_loses_nothing_acknowledged[deletes]",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged[0]",
         # Runs in-process
         "tests/durability/test_load.py",
     ),
     # The long tier. Its parts run in this order, so that short files come last.
-    "mutants": ("tests/sim/mutants",),
+    "mutants": ("tests/sim/mutants", "tests/core/disk/pack/test_mutants.py"),
     "simulator": (
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
@@ -65,6 +66,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "power-cuts": (
         "tests/durability",
         "tests/backup/test_power_cuts.py",
+        "tests/core/disk/pack/test_crashes.py",
         "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged",
         "tests/core/disk/block/test_crashes.py::test_a_power_cut_at_any_moment_loses_nothing_acknowledged",
     ),

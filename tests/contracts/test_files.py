@@ -224,3 +224,55 @@ def test_only_its_owner_may_read_a_new_file(place: tuple[Files, str]) -> None:
 def test_space_is_told(place: tuple[Files, str]) -> None:
     files, at = place
     assert 0 < files.free_bytes(at) <= files.total_bytes(at)
+
+
+def test_a_hole_reads_as_zeros_and_takes_no_space(place: tuple[Files, str]) -> None:
+    files, at = place
+    write(files, f"{at}/a", b"x" * 16 * PAGE)
+    before = files.allocated_bytes(f"{at}/a")
+    assert before >= 16 * PAGE
+    file = files.open(f"{at}/a", OpenMode.UPDATE)
+    file.punch_hole(PAGE, 8 * PAGE)
+    file.punch_hole(PAGE, 8 * PAGE)
+    file.punch_hole(15 * PAGE, 4 * PAGE)
+    file.sync()
+    file.close()
+    assert read(files, f"{at}/a") == b"x" * PAGE + bytes(8 * PAGE) + b"x" * 6 * PAGE + bytes(PAGE)
+    assert files.allocated_bytes(f"{at}/a") == before - 9 * PAGE
+    with pytest.raises(FileNotFoundError):
+        files.allocated_bytes(f"{at}/missing")
+
+
+def test_a_hole_within_pages_frees_nothing(place: tuple[Files, str]) -> None:
+    files, at = place
+    write(files, f"{at}/a", b"x" * 2 * PAGE)
+    before = files.allocated_bytes(f"{at}/a")
+    file = files.open(f"{at}/a", OpenMode.UPDATE)
+    file.punch_hole(PAGE - 10, 20)
+    file.close()
+    assert read(files, f"{at}/a") == b"x" * (PAGE - 10) + bytes(20) + b"x" * (PAGE - 10)
+    assert files.allocated_bytes(f"{at}/a") == before
+
+
+def test_a_hole_needs_a_file_that_is_open_for_writing(place: tuple[Files, str]) -> None:
+    files, at = place
+    write(files, f"{at}/a", b"x" * PAGE)
+    file = files.open(f"{at}/a", OpenMode.READ)
+    with pytest.raises(OSError) as raised:
+        file.punch_hole(0, PAGE)
+    file.close()
+    assert raised.value.errno == errno.EBADF
+    assert read(files, f"{at}/a") == b"x" * PAGE
+
+
+def test_a_cached_read_returns_all_of_the_range_or_nothing(place: tuple[Files, str]) -> None:
+    files, at = place
+    content = bytes(range(256)) * 40
+    write(files, f"{at}/a", content)
+    file = files.open(f"{at}/a", OpenMode.READ)
+    # Some file systems never say that a page is cached.
+    assert {file.read_cached(100, 5000) for _ in range(2)} <= {content[100:5100], None}
+    assert {file.read_cached(len(content) - 10, 11) for _ in range(2)} == {None}
+    files.uncache(f"{at}/a", PAGE, PAGE)
+    assert file.read_at(0, len(content)) == content
+    file.close()

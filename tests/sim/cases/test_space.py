@@ -19,7 +19,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_conditional import ABSENT, BUCKET
-from tests.sim.harness.blocks import block_bytes, stored_blocks
+from tests.sim.harness.blocks import block_bytes, stored_blocks, wasted_space
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import SimLoop, run
 
@@ -112,6 +112,28 @@ def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
     simulate(test, nodes)
 
 
+@pytest.mark.parametrize("has_holes", [True, False])
+@pytest.mark.parametrize("size", [3500, 20_000])
+def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: bool) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        sim.files.has_holes = has_holes
+        numbers = range(4 * cluster.pack_bytes // (size + 4096))
+        for number in numbers:
+            await put(sim, number, size)
+        for number in numbers:
+            if number % 3:
+                await delete(sim, number)
+        await asyncio.sleep(15 * MINUTE)
+        assert sim.running is not None
+        assert len(stored_blocks(sim)) == len(numbers[::3])
+        assert not wasted_space(sim.running.metadata, sim.files, cluster.pack_bytes, padding=0)
+        for number in numbers[::3]:
+            assert await get(sim, number) == content(number, size)
+
+    simulate(test, 1)
+
+
 def test_concurrent_uploads_stay_within_the_limit() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
@@ -133,6 +155,11 @@ def test_inline_objects_and_conditional_writes_respect_the_limit(nodes: int) -> 
         count, _ = await fill(first)
         end, message = await fill(first, 3000, count)
         assert "storage limit reached" in message
+        # Padding differs between the nodes' packs, so the last node may still have some room.
+        extra = itertools.count(1000)
+        while any(used(sim) < LIMIT for sim in cluster.nodes):
+            with pytest.raises(DiskFull):
+                await put(first, next(extra), 3000)
         with pytest.raises(DiskFull):
             await put(first, end + 1, 3000, ABSENT)
         for sim in cluster.nodes:
@@ -290,8 +317,11 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
 def test_no_space_is_promised_for_a_refused_block() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await limit(sim)
+        await limit(sim, LIMIT + 2 * BLOCK)
         count, _ = await fill(sim, BLOCK)
+        await asyncio.sleep(MINUTE)
+        await limit(sim, used(sim) + BLOCK // 2)  # there is room for the rows, but not the block
+        assert (await fill(sim, BLOCK, count))[0] == count
         await asyncio.sleep(5)
         assert "about to come back" not in (await fill(sim, BLOCK, count))[1]
 

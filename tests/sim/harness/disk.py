@@ -196,6 +196,12 @@ class Disk:
         """Model a failed sync: the pending writes are marked clean and never reach the disk."""
         self.inodes[number].pending.clear()
 
+    def do_uncache(self, number: int, offset: int, length: int) -> None:
+        """Read a range, or with length 0 the rest of the file, from the disk again."""
+        inode = self.inodes[number]
+        end = min(offset + length, len(inode.content)) if length else len(inode.content)
+        inode.content[offset:end] = inode.durable[offset:end].ljust(end - offset, b"\0")
+
     def do_rename(self, source: str, target: str) -> None:
         (old_parent, old), (new_parent, new) = self.place(source), self.place(target)
         node = old_parent.entries[old]

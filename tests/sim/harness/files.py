@@ -67,6 +67,8 @@ class SimFile:
 
     def punch_hole(self, offset: int, length: int) -> None:
         self._check("punch_hole")
+        if self._mode is OpenMode.READ:
+            raise OSError(errno.EBADF, "opened for reading", self._path)
         if not self._files.has_holes:
             raise OSError(errno.EOPNOTSUPP, "no holes here", self._path)
         self._files.do("punch", self._inode.number, offset, length)
@@ -167,21 +169,24 @@ class SimFiles:
 
     def crash(self, chance: random.Random, keep: float = 0.5, point: int | None = None) -> SimFiles:
         """Return the disk after a power cut, either now or after `point` operations."""
-        disk = self.disk
-        if point is not None and point < len(self.journal):
-            disk = self._base.copy()
-            for operation in self.journal[:point]:
-                disk.apply(operation)
-        after = SimFiles(disk.cut(chance, keep), self.capacity)
+        after = SimFiles(self._disk_at(point).cut(chance, keep), self.capacity)
         after._spoilt = list(self._spoilt)
         after.has_holes = self.has_holes
         return after
 
-    def copy(self) -> SimFiles:
+    def copy(self, point: int | None = None) -> SimFiles:
         """Return the disk as the next process finds it after a kill, with its unsynced changes."""
-        after = SimFiles(self.disk.copy(), self.capacity)
+        after = SimFiles(self._disk_at(point).copy(), self.capacity)
         after.has_holes = self.has_holes
         return after
+
+    def _disk_at(self, point: int | None) -> Disk:
+        if point is None or point >= len(self.journal):
+            return self.disk
+        disk = self._base.copy()
+        for operation in self.journal[:point]:
+            disk.apply(operation)
+        return disk
 
     def marks(self, point: int) -> list[Any]:
         return [arguments[0] for name, arguments in self.journal[:point] if name == "mark"]
@@ -203,6 +208,7 @@ class SimFiles:
                 chance = random.Random((seed << 40) + (point << 8) + variant)
                 keep = (0.0, 1.0)[variant] if variant < 2 else chance.choice((0.1, 0.5, 0.9))
                 after = SimFiles(disk.cut(chance, keep), self.capacity)
+                after.has_holes = self.has_holes
                 yield Crash(point, list(marks), after, f"seed {seed} point {point} keep {keep}")
 
     def paths(self) -> list[str]:
@@ -284,7 +290,10 @@ class SimFiles:
         self.do("rename", source, target)
 
     def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
-        """Do nothing, because the simulation has no read cache to drop."""
+        """Forget the writes that a failed sync has left only in the cache."""
+        inode = self.disk.file(path)
+        if not inode.pending and inode.content != inode.durable:
+            self.do("uncache", inode.number, offset, length)
 
     def link(self, source: str, target: str) -> None:
         self.call("link", source)

@@ -175,7 +175,8 @@ async def test_the_index_is_rebuilt_from_the_packs_alone(tmp_path):
     async with packed_blocks(FILES, tmp_path) as store:
         await put(store, *contents)
         inner = packs(tmp_path)[0].read_bytes()
-        await put(store, inner, b"last" * 900)
+        await put(store, inner)
+        await put(store, b"last" * 900)
         await store.delete(named(contents[3]))
         flip(tmp_path, store.index.location(named(contents[5])), 25)
         flip(tmp_path, store.index.location(named(contents[7])), 1000)
