@@ -1,6 +1,6 @@
 """Backup and restore of a single node: its metadata, blocks, key and settings.
 
-The package reaches blocks only through `BlockFiles`, and finds them by the references in the
+The package reaches blocks only through the block store, and finds them by the references in the
 metadata, so a backup does not depend on how the block store arranges its files.
 
     format         the files of a backup folder

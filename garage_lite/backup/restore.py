@@ -29,6 +29,7 @@ from garage_lite.backup.host import (
 from garage_lite.backup.source import PARALLEL_BLOCKS_MAX, Metadata, stored_layout, table_rows
 from garage_lite.backup.verify import Damage, check_generation, stored_blocks
 from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.block.pack_index import INDEX_TABLES
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import (
     BLOCKS_LOST,
@@ -38,15 +39,18 @@ from garage_lite.core.disk.block.directories import (
     is_unused,
 )
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.writes import BlockWrite
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import gather_or_cancel
@@ -55,6 +59,7 @@ from garage_lite.units import format_size
 
 _USER_TABLES: Final = (Table.BUCKET, Table.KEY, Table.TOKEN, Table.OBJECT, Table.BLOCK_REF)
 _BATCH_BLOCKS: Final = 256
+"""How many blocks share one sync of the packs and one WAL record."""
 
 
 class DataMissing(BackupFailed):
@@ -347,25 +352,38 @@ class _BlockCopy:
         store = await MetadataStore.open(host.files, directory, host.clock, host.entropy, options)
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(store.close)
-            state = NodeState(Replica(store), host.clock)
+            await store.raise_format()
+            for table in INDEX_TABLES:  # they describe the packs of the node that was backed up
+                start = local_row(table, b"")
+                await store.drop_range(start, after_prefix(start))
+            replica = Replica(store)
+            state, index = NodeState(replica, host.clock), PackIndex(replica, host.clock)
             named = BlockOptions(node=(state.get("owner") or b"").hex())
             await forget_directories(state)
             # A node accepts a read-only directory only if it has been writable before.
             writable = [replace(each, capacity=1, read_only=False) for each in plan.data_dirs]
             await (await BlockFiles.open(host.files, writable, state, host.entropy, named)).close()
             await forget_placement(state)
-            blocks = await BlockFiles.open(host.files, plan.data_dirs, state, host.entropy, named)
+            blocks = await PackedBlocks.open_with_index(
+                host.files, plan.data_dirs, state, index, host.entropy, named
+            )
             stack.push_async_callback(blocks.close)
+            async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
+                self._report(Progress("restore", 0, self._generation.summary.blocks))
+            await blocks.enable_packs()
             blocks.space.limit = None  # It applies again when the node starts.
             batches = stored_blocks(self._folder, self._generation, self._run, _BATCH_BLOCKS)
             async for batch in batches:
-                await gather_or_cancel(
-                    self._copy(batch, blocks) for _ in range(PARALLEL_BLOCKS_MAX)
-                )
+                with blocks.begin_write() as write:
+                    await gather_or_cancel(
+                        self._copy(batch, write) for _ in range(PARALLEL_BLOCKS_MAX)
+                    )
+                    await write.sync()
+                    await index.write(write.rows())
             if self.missing:
                 await state.set(BLOCKS_LOST, b"\x01")
 
-    async def _copy(self, waiting: list[BlockHash], blocks: BlockFiles) -> None:
+    async def _copy(self, waiting: list[BlockHash], write: BlockWrite) -> None:
         while waiting:
             block = waiting.pop()
             try:
@@ -375,7 +393,7 @@ class _BlockCopy:
                     raise
                 self.missing += 1
                 continue
-            await blocks.put_stored(block, stored, verify=False)
+            await write.add_stored([(block, stored)], verify=False, sync=False)
             self._done += 1
             self._size += stored.size
             total = self._generation.summary.blocks

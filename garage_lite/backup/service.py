@@ -1,6 +1,6 @@
 """The running node's part in backups: it serves as a source, and it runs the schedule.
 
-One backup runs at a time. From before its snapshot until its end, no block file is deleted.
+One backup runs at a time. From before its snapshot until its end, no block is deleted.
 """
 
 from __future__ import annotations
@@ -19,8 +19,16 @@ from garage_lite.backup.format import INDEX, BackupFailed
 from garage_lite.backup.host import Host, threads
 from garage_lite.backup.source import Change, LocalSource, Metadata, NodeParts, check_single_node
 from garage_lite.backup.verify import verify
+from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.errors import DiskFull, GarageLiteError, InvalidArgument, NotAllowedHere
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.errors import (
+    DiskFull,
+    GarageLiteError,
+    InvalidArgument,
+    NotAllowedHere,
+    StorageFailed,
+)
 from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
@@ -30,6 +38,7 @@ from garage_lite.core.health.backups import (
     Progress,
     Verification,
 )
+from garage_lite.core.ids import BlockHash
 from garage_lite.node import Node
 
 log = logging.getLogger(__name__)
@@ -52,8 +61,9 @@ class BackupService:
     def __init__(self, host: Host, node: Node, hostname: str, console_directory: str) -> None:
         self._host, self._node = host, node
         self._store = node.storage.blocks.store
+        directories = self._store.files.directories
         self._parts = NodeParts(
-            host, node.config, node.key, hostname, console_directory, self._store.files
+            host, node.config, node.key, hostname, console_directory, directories, self._read_block
         )
         self.record = BackupRecord.decode(node.state.get(STATE_NAME))
         self.progress: Progress | None = None
@@ -82,6 +92,18 @@ class BackupService:
         except BackupFailed as error:
             return error.message
         return None
+
+    async def _read_block(self, block: BlockHash) -> StoredBlock:
+        blocks = self._store.files
+        try:
+            return await blocks.get_stored(block)
+        except StorageFailed as error:
+            if isinstance(blocks, PackedBlocks) and blocks.rescan.waiting:  # it may not be lost
+                raise BackupFailed(
+                    "The node is still indexing its pack files. Try again when it has finished;"
+                    " `garage-lite worker list` shows the progress."
+                ) from error
+            raise
 
     def _now_ms(self) -> int:
         return self._host.clock.now_us() // 1000

@@ -7,7 +7,7 @@ store itself. The files are checked in full first, so that damage is never taken
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -23,12 +23,13 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
-from garage_lite.core.disk.block.files import BlockFiles
+from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, parse_file_number
+from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
@@ -226,7 +227,9 @@ class NodeParts:
     key: NodeKey
     hostname: str
     console_directory: str
-    blocks: BlockFiles
+    directories: Sequence[BlockDirectory]
+    read_block: Callable[[BlockHash], Awaitable[StoredBlock]]
+    """Returns a verified block. Raises StorageFailed if the node has no good copy."""
 
     def claimant(self, store_id: bytes) -> Claimant:
         """Describe the node for `claim`. This blocks."""
@@ -296,9 +299,9 @@ class LocalSource:
 
     async def block(self, block: BlockHash) -> StoredBlock | None:
         try:
-            return await self._parts.blocks.get_stored(block)
+            return await self._parts.read_block(block)
         except StorageFailed:
-            for directory in self._parts.blocks.directories:
+            for directory in self._parts.directories:
                 await self._run(directory.check_mounted)
             return None
 
@@ -373,10 +376,17 @@ async def stopped_node(
         async def open_metadata() -> Metadata:
             return metadata
 
-        blocks = await BlockFiles.open(host.files, config.data_dir, state, host.entropy)
-        try:
-            parts = NodeParts(host, config, key, hostname, console_directory, blocks)
-            claimant = await run(parts.claimant, metadata.rows.manifest.store_id)
-            yield LocalSource(parts, claimant, run, open_metadata, None)
-        finally:
-            await blocks.close()
+        directories, _ = await open_directories(
+            host.files, config.data_dir, state, host.entropy, key.node.hex(), None
+        )
+        paths = [each.path for each in directories]
+        blocks = await run(ReadOnlyBlocks, host.files, paths, metadata.rows.get)
+        if unusable := await run(blocks.unusable_directories):
+            raise BackupFailed(unusable[0])
+
+        async def read_block(block: BlockHash) -> StoredBlock:
+            return (await run(blocks.get, block)).stored
+
+        parts = NodeParts(host, config, key, hostname, console_directory, directories, read_block)
+        claimant = await run(parts.claimant, metadata.rows.manifest.store_id)
+        yield LocalSource(parts, claimant, run, open_metadata, None)

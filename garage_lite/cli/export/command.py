@@ -23,10 +23,10 @@ from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
-from garage_lite.core.disk.block.read_only import ReadOnlyBlocks
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.disk.lsm.salvage import ReadableRows
+from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
@@ -154,7 +154,8 @@ async def _open_source(
     files = LocalFiles()
     rows = await in_thread(ReadableRows, files, f"{metadata_dir}/metalog", SUFFIX_BYTES)
     stack.callback(rows.close)
-    return await in_thread(OfflineSource, rows, ReadOnlyBlocks(files, data_dirs), name)
+    blocks = await in_thread(ReadOnlyBlocks, files, data_dirs, rows.get)
+    return await in_thread(OfflineSource, rows, blocks, name)
 
 
 def _node_directories(context: Context) -> tuple[str, list[str]]:

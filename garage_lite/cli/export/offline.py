@@ -15,9 +15,10 @@ from garage_lite.cli.export.paths import key_text
 from garage_lite.cli.export.source import BucketFacts, Content, Entry, Unreadable
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.block.pack_format import Location
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
-from garage_lite.core.disk.block.read_only import ReadOnlyBlocks
 from garage_lite.core.disk.lsm.salvage import ReadableRows
+from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
 from garage_lite.core.layout.history import LayoutHistory
@@ -134,17 +135,23 @@ class OfflineSource:
         pieces = self._pieces(version, key)
         try:
             while (piece := await self._next(pieces)) is not None:
-                yield piece if isinstance(piece, bytes) else await in_thread(self._block, *piece)
+                yield piece if isinstance(piece, bytes) else await self._block(*piece)
         except StorageFailed as error:
             raise Unreadable(error.message) from error
 
-    def _block(self, block: BlockHash, cipher: SseCipher | None, offset: int) -> bytes:
-        content = self._blocks.get(block)
-        return content if cipher is None else cipher.decrypt(content, offset)
+    async def _block(
+        self, block: BlockHash, location: Location | None, cipher: SseCipher | None, offset: int
+    ) -> bytes:
+        try:
+            content = (await in_thread(self._blocks.get_at, block, location)).content
+        except StorageFailed:
+            async with self._reading_rows:  # the index may be wrong, so search the packs
+                content = (await in_thread(self._blocks.get, block)).content
+        return content if cipher is None else await in_thread(cipher.decrypt, content, offset)
 
     def _pieces(
         self, version: ObjectVersion, key: CustomerKey | None
-    ) -> Iterator[bytes | tuple[BlockHash, SseCipher | None, int]]:
+    ) -> Iterator[bytes | tuple[BlockHash, Location | None, SseCipher | None, int]]:
         """Yield a version's inline content, or the arguments of `_block` for each of its blocks."""
         if not version.size:
             return
@@ -164,7 +171,7 @@ class OfflineSource:
                 if offset + sum(b.size - overhead for b in blocks) != rowkeys.end_of_page(row):
                     break
                 for block in blocks:
-                    yield block.hash, cipher, offset
+                    yield block.hash, self._blocks.location(block.hash), cipher, offset
                     offset += block.size - overhead
             if offset != size:
                 raise StorageFailed("a part of its block list is lost")

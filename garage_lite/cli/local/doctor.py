@@ -30,6 +30,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.repair import repair
+from garage_lite.core.disk.pack.doctor import HEADER_CHECK, INDEX_CHECK, PackCheck
 from garage_lite.core.errors import DataDirError, GarageLiteError, NodeError, StorageFailed
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
@@ -158,8 +159,13 @@ def _check_contents(
         if count % 100 == 0:
             offline_node.progress(f"Looking at block files: {count}")
 
-    to_resync = blocks.walk(partial(_is_needed, found), offline_node.verify, report_progress)
-    if blocks.counted and not found.sequence and findings.sound:
+    needed = partial(_is_needed, found)
+    to_resync = blocks.walk(needed, offline_node.verify, report_progress)
+    packs = PackCheck(found, offline_node.data_dirs, needed, findings)
+    to_resync += packs.walk(
+        offline_node.verify, lambda count: offline_node.progress(f"Looking at packs: {count}")
+    )
+    if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
         findings.damage("log", found.directory, "there are block files, but all rows are missing")
     offline_node.progress("Checking the rows")
     owns = _ownership(found, findings)
@@ -168,9 +174,10 @@ def _check_contents(
     def place_of_block(block: BlockHash) -> BlockPresence:
         if not owns(block):
             return BlockPresence.ELSEWHERE
-        if blocks.has(block):
+        if packs.has(block) or blocks.has(block) or packs.find(block):
             return BlockPresence.HERE
-        return BlockPresence.CORRUPT if blocks.is_corrupt(block) else BlockPresence.MISSING
+        is_corrupt = packs.is_corrupt(block) or blocks.is_corrupt(block)
+        return BlockPresence.CORRUPT if is_corrupt else BlockPresence.MISSING
 
     now_us = offline_node.clock.now_us()
     checked = check_rows(found, place_of_block, now_us, findings)
@@ -179,22 +186,27 @@ def _check_contents(
         "sequence": found.sequence,
         "segments": len(found.manifest.sstables),
         "rows": dict(checked.rows),
-        "blockFiles": blocks.counted,
-        "verifiedBytes": blocks.verified_bytes,
+        "blockFiles": blocks.counted + packs.counted,
+        "packFiles": packs.files,
+        "packedBlocks": packs.counted,
+        "verifiedBytes": blocks.verified_bytes + packs.verified_bytes,
         "newestStamp": checked.newest_stamp,
     }
     if with_repair:
-        result.repairs += _repair_contents(found, blocks, checked, to_resync, now_us)
+        offline_node.progress("Repairing")
+        result.repairs += _repair_contents(found, blocks, packs, checked, to_resync, now_us)
 
 
 def _repair_contents(
     found: ExaminedStore,
     blocks: BlockCheck,
+    packs: PackCheck,
     checked: RowCheckResult,
     to_resync: Sequence[BlockHash],
     now_us: int,
 ) -> list[str]:
-    """Queue missing, corrupt and unreferenced blocks for resync, and correct the counters."""
+    """Queue missing, corrupt and unreferenced blocks for resync, and correct the pack index and
+    the counters."""
     try:
         done = blocks.quarantine()
     except OSError as error:
@@ -207,7 +219,8 @@ def _repair_contents(
         done.append(f"{len(queued)} blocks were queued to be fetched, checked or removed")
     if checked.counters:
         done.append(f"the counters of {len(checked.counters)} buckets were put right")
-    return [*done, *repair(found, [*rows, *checked.counters])]
+    written = repair(found, [*rows, *checked.counters], packs.repair_rows())
+    return [*done, *packs.describe_repair(), *written]
 
 
 def _queued(found: ExaminedStore, block: BlockHash) -> bool:
@@ -279,6 +292,9 @@ _SHOWN_MAX: Final = 100
 _NICENESS: Final = 10
 _MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node state", "clock"})
 """The checks whose findings `--repair` does not fix."""
+_SHOWN_NOTES: Final = _MANUAL_CHECKS | {HEADER_CHECK}
+_LOSSLESS_CHECKS: Final = frozenset({"counter", INDEX_CHECK})
+"""The checks whose findings `--repair` fixes completely."""
 
 
 def doctor(context: Context) -> int:
@@ -330,7 +346,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
 def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     findings = result.findings
     shown = [
-        f for f in findings.reported if f.severity is Severity.DAMAGE or f.check in _MANUAL_CHECKS
+        f for f in findings.reported if f.severity is Severity.DAMAGE or f.check in _SHOWN_NOTES
     ]
     for finding in shown[:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
@@ -365,7 +381,7 @@ def _advice(result: DoctorResult, repaired: bool) -> str:
         sentences.append("--repair keeps what can be read and sets the rest aside.")
     elif result.has_other_copies:
         sentences.append("Once started, the node fetches the rest from the other nodes.")
-    if not result.has_other_copies and damaged - _MANUAL_CHECKS != {"counter"}:
+    if not result.has_other_copies and damaged - _MANUAL_CHECKS - _LOSSLESS_CHECKS:
         sentences.append(
             "No other node is known to have a copy, so lost data can only come from a backup."
         )

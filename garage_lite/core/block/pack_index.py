@@ -25,6 +25,12 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table, local_row, rest_of
 
 TAG: Final = 1
+INDEX_TABLES: Final = (
+    Table.BLOCK_LOCATION,
+    Table.PACK_RECORD,
+    Table.PACK_STATE,
+    Table.PACK_GARBAGE,
+)
 Row = tuple[bytes, bytes | None]
 
 

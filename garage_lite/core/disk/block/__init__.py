@@ -9,5 +9,4 @@ space          the storage limit, and whether the node is short of space
 usage          the count of stored bytes for the storage limit
 locks          per-block locks, and leases for long reads
 doctor         offline check of the data directories
-read_only      reading the blocks of a stopped node
 """

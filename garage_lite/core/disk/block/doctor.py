@@ -1,8 +1,8 @@
 """Offline check of the data directories.
 
-It checks that the directories are the expected ones, finds the blocks that they hold, and
-optionally verifies each block against its hash. Everything except `quarantine` is read-only. The
-module knows nothing of objects.
+It checks that the directories are the expected ones, finds the blocks that have a file each, and
+optionally verifies them against their hashes. Everything except `quarantine` is read-only. The
+module knows nothing of objects. `core/disk/pack/doctor.py` checks the packs.
 """
 
 from __future__ import annotations

@@ -386,6 +386,8 @@ def _check_sstable(
     found.gaps[entry.number] = check.gaps
     if lost:
         found.lost[entry.number] = f"{path}: {summary}"
+    elif check.gaps or (footer is not None and (footer.first, footer.last) != known[1:]):
+        found.lost[entry.number] = f"{path}: it has other rows than the manifest names"
 
 
 def _report_leftovers(found: ExaminedStore, names: list[str], findings: Findings) -> None:

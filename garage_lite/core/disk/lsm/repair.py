@@ -3,7 +3,8 @@
 The repair only adds files and quarantines files. The readable rows of each damaged SSTable are
 written to a replacement. If the WAL is damaged, its intact records become the newest SSTable. A new
 manifest then replaces the old one, of which a copy is kept. The new manifest records what was lost,
-so that the node knows at its next startup that it must recover rows from its peers.
+so that the node knows at its next startup that it must recover rows from its peers, and scan all
+its packs before it compacts any.
 
 Damaged files are moved to a separate directory, which startup never touches. A crash at any point
 leaves either the original state or the repaired one.
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 import errno
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -29,8 +30,8 @@ from garage_lite.core.disk.lsm.sstable_files import (
 )
 from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered_path
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
-from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
+from garage_lite.core.lsm.manifest import FORMAT, LsmManifest, SSTableEntry
+from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import reblock
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
@@ -40,27 +41,63 @@ QUARANTINE_DIRECTORY: Final = "damaged"
 _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
 _UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
+_RUN_ROWS: Final = 50_000
+"""How many index rows are sorted in memory and written to one SSTable."""
 
 
-def repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[str]:
+def repair(
+    found: ExaminedStore,
+    rows: Sequence[tuple[bytes, bytes]] = (),
+    index_rows: Iterable[tuple[bytes, bytes | None]] = (),
+) -> list[str]:
     """Repair the damage that `examine` found, and write `rows` as the newest rows.
+
+    `index_rows` are any number of further rows, in any order. They index pack files, so a store
+    that gets any has the newest data format. The iterable may read `found` and raise OSError.
 
     Return descriptions of the actions taken, which are durable by then; the list is empty if
     nothing needed doing. Raises StorageFailed. The directory is then either unchanged, or repaired
     except for files that have not been quarantined.
     """
-    flushed = bool(rows or found.damaged_logs or found.possible_losses)
-    if not (found.rewrite or found.gaps or flushed):
-        return []
     try:
-        return _repair(found, rows, flushed)
+        numbers = itertools.count(found.next_number)
+        flush_number = next(numbers)  # older than the index rows, also in a rebuilt manifest
+        runs = _write_runs(found, numbers, iter(index_rows))
+        flushed = bool(rows or runs or found.damaged_logs or found.possible_losses)
+        if not (found.rewrite or found.gaps or flushed):
+            return []
+        return _repair(found, rows, runs, numbers, flush_number if flushed else None)
     except OSError as error:
         raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
 
 
-def _repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]], flushed: bool) -> list[str]:
+def _write_runs(
+    found: ExaminedStore, numbers: Iterator[int], rows: Iterator[tuple[bytes, bytes | None]]
+) -> list[SSTableEntry]:
+    """Write rows to SSTables of bounded size, and return their entries, newest first."""
+    runs: list[SSTableEntry] = []
+    while True:
+        table = Memtable()
+        table.update(dict(itertools.islice(rows, _RUN_ROWS)), 0)
+        if not table:
+            return runs
+        runs[:0] = _write_memtable(found, next(numbers), table)
+
+
+def _write_memtable(found: ExaminedStore, number: int, table: Memtable) -> list[SSTableEntry]:
+    new = SSTableEntry(number, number, 0, 0, 0, b"", b"")
+    made = _write_replacement(found, number, new, table.blocks(b"", None))
+    return [] if made is None else [made]
+
+
+def _repair(
+    found: ExaminedStore,
+    rows: Sequence[tuple[bytes, bytes]],
+    runs: Sequence[SSTableEntry],
+    numbers: Iterator[int],
+    flush_number: int | None,
+) -> list[str]:
     files, directory = found.files, found.directory
-    numbers = itertools.count(found.next_number)
     done: list[str] = []
     sstables: list[SSTableEntry] = []
     for entry in found.manifest.sstables:
@@ -71,14 +108,11 @@ def _repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]], flushed: 
         done.append(_describe_replacement(entry, made))
         sstables += [made] if made is not None else []
     sequence = found.manifest.sequence
-    if flushed:
+    if flush_number is not None:
         size = sum([len(k) + len(v) + ROW_OVERHEAD_BYTES for k, v in rows])
         found.memtable.update(dict(rows), size)
-        number = next(numbers)
-        new = SSTableEntry(number, number, 0, 0, 0, b"", b"")
-        made = _write_replacement(found, number, new, found.memtable.blocks(b"", None))
-        sstables = [*([made] if made is not None else []), *sstables]
-        sequence = found.sequence + bool(rows)
+        sstables = [*runs, *_write_memtable(found, flush_number, found.memtable), *sstables]
+        sequence = found.sequence + bool(rows or runs)
         done.append(f"the {len(found.memtable)} rows of the log were written to a segment")
     files.sync_directory(directory)
     damage = [*found.manifest.damage, *found.damage, *found.lost.values(), *found.possible_losses]
@@ -90,7 +124,7 @@ def _repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]], flushed: 
         next(numbers),
         tuple(dict.fromkeys(damage)),
         tuple(sstables),
-        found.manifest.format,
+        FORMAT if runs else found.manifest.format,
     )
     bad = [numbered_path("", SSTABLE_PREFIX, number)[1:] for number in found.gaps]
     bad = [name for name in (*bad, *found.damaged_logs) if files.exists(f"{directory}/{name}")]

@@ -42,10 +42,13 @@ class Stretch(NamedTuple):
     record: Record | None = None
 
 
-def scan_pack(file: File, pack: bytes, offset: int = 0) -> Iterator[Stretch]:
+def scan_pack(
+    file: File, pack: bytes, offset: int = 0, *, verify: bool = True
+) -> Iterator[Stretch]:
     """Yield consecutive stretches of bounded length, from `offset` to the end of the pack.
 
-    Every block is verified. A scan can be resumed at the `end` of any stretch.
+    Without `verify`, no block is read, and every valid header counts as GOOD. A scan can be resumed
+    at the `end` of any stretch.
     """
     size = file.size()
     decompressor = zstandard.ZstdDecompressor()
@@ -56,8 +59,10 @@ def scan_pack(file: File, pack: bytes, offset: int = 0) -> Iterator[Stretch]:
             if record is None:
                 stretch = Stretch(Finding.NOTHING, _search(file, offset, window))
                 window = min(2 * window, _SEARCH_BYTES_MAX)
+            elif not verify:
+                stretch, window = Stretch(Finding.GOOD, record.location.end, record), 0
             else:
-                stretch, window = _verify(file, record, decompressor), 2 * PAGE_BYTES
+                stretch, window = verify_record(file, record, decompressor), 2 * PAGE_BYTES
         except (OSError, ValueError):
             next_page = offset - offset % PAGE_BYTES + PAGE_BYTES
             stretch, window = Stretch(Finding.UNREADABLE, next_page), 0
@@ -79,7 +84,8 @@ def _search(file: File, offset: int, window: int) -> int:
     return offset + (found if found > 0 else max(len(data) - len(MAGIC) + 1, 1))
 
 
-def _verify(file: File, record: Record, decompressor: zstandard.ZstdDecompressor) -> Stretch:
+def verify_record(file: File, record: Record, decompressor: zstandard.ZstdDecompressor) -> Stretch:
+    """Read and classify the block of a record, whatever its header holds."""
     block, at = record
     try:
         stored = file.read_at(at.start, at.length)
