@@ -4,7 +4,7 @@
     python -m tests.bench.cluster frozen      p99 while one of three nodes is stopped, cut or killed
     python -m tests.bench.cluster rebalance   memory of each node while a fourth takes its share
     python -m tests.bench.cluster healing     time to recover from a lost disk or a replaced node
-    python -m tests.bench.cluster cost        CPU-s/GB and memory of big PUTs, rf 3, no slow links
+    python -m tests.bench.cluster cost        CPU and memory of big and 200 KiB PUTs, rf 3
 
 A proxy in front of each node's RPC port simulates the links. --delay-ms is the one-way delay, and
 --mbps is the rate in each direction. A delay of 0 disables the proxy. If network namespaces can be
@@ -139,13 +139,20 @@ def fill(client: Client, keys: list[str], body: bytes) -> None:
     time.sleep(1)  # until the third node has them
 
 
-def pictures(client: Client, count: int = 320, size: int = 30_000) -> None:
-    """Measure PUTs of objects with one small block each, over 32 connections."""
+def new_objects(client: Client, prefix: str, count: int, size: int) -> list[Request]:
+    """Return PUTs whose content differs for each key, so that nothing is deduplicated."""
     requests = []
     for number in range(count):
-        path, body = f"/{BUCKET}/pictures/{number}", random.Random(number).randbytes(size)
+        path = f"/{BUCKET}/{prefix}/{number}"
+        body = random.Random(path).randbytes(size)
         head = request("PUT", path, client.signer.sign("PUT", path), body)
         requests.append(Request(head, body, ""))
+    return requests
+
+
+def pictures(client: Client, count: int = 320, size: int = 30_000) -> None:
+    """Measure PUTs of objects with one small block each, over 32 connections."""
+    requests = new_objects(client, "pictures", count, size)
     began = time.perf_counter()
     drive((client.connection.host, client.connection.port), 32, requests)
     print(f"PUT {size // 1000} KB x32: {count / (time.perf_counter() - began):.1f} /s")
@@ -219,6 +226,11 @@ def cost(asked: argparse.Namespace, directory: Path) -> None:
                     reply = client.call(method, BUCKET, f"big/{number}", body=sent)
                     assert reply.status == 200, reply
                 result.payload_bytes = 4 * BIG_BYTES
+        for connections in (1, 8):
+            requests = new_objects(client, f"photos/{connections}", 200, 200 * 1024)
+            with report.phase(f"200 KiB PUT x{connections}, rf 3") as result:
+                drive((client.connection.host, client.connection.port), connections, requests)
+                result.requests = len(requests)
         for node, pid in zip(cluster.nodes, pids, strict=True):
             each = Processes([pid])
             print(

@@ -3,6 +3,7 @@ package must not know which objects the blocks belong to.
 
     coordinator        entry point for storing, reading and referencing blocks
     local              the references, file and leases of a block on this node
+    staging            blocks that a single node has written before it commits their rows
     service            RPC handlers that serve this node's blocks to peers
     sender             sends blocks and references to write quorums
     fetcher            hedged reads from peers, and transfer cost estimates

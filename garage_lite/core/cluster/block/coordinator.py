@@ -1,8 +1,8 @@
 """The entry point for storing, reading and referencing blocks anywhere in the cluster.
 
 A block is sent with the rows that reference it, and both are acknowledged together. If this node is
-the block's only owner, nothing is sent. The rows are written locally as one WAL record, and then
-the file is written. The blocks of a batch share that record.
+the block's only owner, nothing is sent: the block is appended, and then the rows are written as one
+WAL record. An upload can `stage` its blocks instead, and commit the rows of many together.
 
 Otherwise the references are sent with the block to its owners. The other rows (block-list pages,
 pending data) are included if the same nodes store them, and are sent to their own replicas
@@ -12,7 +12,7 @@ concurrently if not. Either way, a put takes one round trip.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.fetcher import BlockCosts, BlockFetcher
@@ -22,6 +22,7 @@ from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
 from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.block.service import BlockService, ReferenceRow
+from garage_lite.core.cluster.block.staging import NewBlock, StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.quorum_io import retry_on_new_layout
 from garage_lite.core.cluster.throttle import Throttle
@@ -39,14 +40,6 @@ T = TypeVar("T")
 _CLOSE_SECONDS: Final = 5.0
 
 
-class NewBlock(NamedTuple):
-    """The arguments of `BlockCoordinator.put` for one block of a batch."""
-
-    hash: BlockHash
-    parts: Sequence[Buffer]
-    rows: Sequence[Change]
-
-
 class BlockCoordinator:
     """The cluster's blocks, as object operations use them."""
 
@@ -54,6 +47,7 @@ class BlockCoordinator:
         """Create the coordinator and start serving this node's blocks on the cluster's RPC
         endpoints."""
         self.store = store
+        self._layout = layout
         self.throttle = Throttle(store.clock)
         """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
@@ -79,30 +73,24 @@ class BlockCoordinator:
         DiskFull or StorageFailed. After an error, the rows may exist without the block, or the
         block without the rows.
         """
-        if self.store.tables.single_node:
-            async with self.store.locks.hold(block):
-                await self.store.tables.write(rows)
-                await self.store.files.put(block, parts, compress=compress, verify=False)
-            return
-        references, others = _split_references(rows)
         stored = await self.store.files.prepare(parts, compress=compress)
         del parts
+        if self.store.tables.single_node:
+            with self._layout.writing():
+                await self.service.keep(block, stored, (), rows, verify=False)
+            return
+        references, others = _split_references(rows)
         await self._retry_on_new_layout(lambda: self._send(block, stored, references, others))
 
     async def put_batch(self, blocks: Sequence[NewBlock], *, compress: bool) -> None:
-        """Like `put` for each block in turn. A single node makes all rows durable with one write,
-        and then stores the blocks together."""
-        if len(blocks) == 1 or not self.store.tables.single_node:
-            for block in blocks:
-                await self.put(block.hash, block.parts, block.rows, compress=compress)
-            return
-        # Equal blocks have the same reference row.
-        rows = {row.key: row for block in blocks for row in block.rows}
-        async with self.store.locks.hold(*(block.hash for block in blocks)):
-            await self.store.tables.write(list(rows.values()))
-            await self.store.files.put_batch(
-                [(block.hash, block.parts) for block in blocks], compress=compress
-            )
+        """Like `put` for each block in turn."""
+        for block in blocks:
+            await self.put(block.hash, block.parts, block.rows, compress=compress)
+
+    def stage(self) -> StagedBatch | None:
+        """Return an empty batch, which the caller must close, or None if this is not the only
+        node."""
+        return StagedBatch(self.store, self._layout) if self.store.tables.single_node else None
 
     async def _send(
         self,

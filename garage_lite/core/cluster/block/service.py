@@ -15,10 +15,12 @@
     row = [key, value] of a block-list page or of pending data. These rows are written in one
           record with the references if the same nodes store both.
 
-A block is verified before it is stored and before it is sent. A put makes the file durable before
-the references, because a reference without its file would go unnoticed. If the references cannot be
-written, the file is queued for resync. The scrub finds the unreferenced files that a crash leaves.
-Both the file and the references are durable when the response is sent.
+A block is verified before it is stored and before it is sent. A put appends and syncs the block,
+and then writes its references, their companion rows and its index rows as one WAL record.
+Concurrent puts share both syncs. The block comes first, because a reference without its block would
+go unnoticed. If the record cannot be written, compaction reclaims the appended block, or resync a
+single file. The scrub finds the unreferenced blocks that a crash leaves. The block and the rows are
+durable when the response is sent.
 
 References are usually written concurrently with the page that lists their block, which saves a
 round trip. Each one is therefore recorded in REF_CHECK. See core/workers/block/orphan_refs.py for
@@ -148,7 +150,7 @@ class BlockService:
         *,
         verify: bool,
     ) -> None:
-        """Durably store the block's file, its references and `rows` on this node.
+        """Durably store the block, its references and `rows` on this node.
 
         Raises DiskFull or StorageFailed. Raises BlockCorrupt, and stores nothing, if the content
         does not match the hash.
@@ -165,12 +167,14 @@ class BlockService:
     ) -> None:
         store = self._store
         async with store.locks.hold(block):
-            await store.files.put_stored(block, stored, verify=verify)
-            try:
-                await self._write([*self._rows(references), *rows])
-            except NodeError:
-                await store.queue_resync(block)
-                raise
+            with store.files.begin_write() as write:
+                await write.add_stored([(block, stored)], verify=verify)
+                try:
+                    await self._write([*self._rows(references), *rows, *write.rows()])
+                except NodeError:
+                    if store.files.has(block):
+                        await store.queue_resync(block)
+                    raise
             self.block_stored.set()
             self.block_stored.clear()
             if not self._any_live(references) and not store.local_state(block).live:

@@ -2,8 +2,8 @@
 
 Both exist only in memory. Adding a reference, storing a block again and deleting a block are
 mutually exclusive under the block's lock. Deletion recounts the references while it holds the lock,
-so a reference is never added to a file that is being deleted. Acquire a block's lock before any of
-the block store's internal locks.
+so a reference is never added to a file that is being deleted. An upload may instead take a lease
+and then `wait_for_holders`. Acquire a block's lock before any of the block store's internal locks.
 """
 
 from __future__ import annotations
@@ -48,6 +48,12 @@ class BlockLocks:
                 await stack.enter_async_context(self._hold_one(block))
             yield
 
+    async def wait_for_holders(self, block: BlockHash) -> None:
+        """Wait until all that hold or await the block's lock now have released it."""
+        if block in self._entries:
+            async with self._hold_one(block):
+                pass
+
     @asynccontextmanager
     async def _hold_one(self, block: BlockHash) -> AsyncIterator[None]:
         entry = self._entries.get(block)
@@ -69,7 +75,7 @@ class BlockLeases:
 
     A read of one version that lasts longer than half the deletion delay leases the version's data
     id or the blocks that it has yet to read. Code that deletes data checks `held` first and retries
-    later.
+    later. An upload leases its blocks until their references are durable.
 
     A backup or a snapshot leases all blocks at once, which takes no memory per block.
     """

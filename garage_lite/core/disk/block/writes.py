@@ -16,7 +16,7 @@ from typing import Protocol, Self
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer
-from garage_lite.core.table.schema import Change
+from garage_lite.core.table.schema import Update
 
 PlainBlocks = Sequence[tuple[BlockHash, Sequence[Buffer]]]
 StoredBlocks = Sequence[tuple[BlockHash, StoredBlock]]
@@ -41,7 +41,7 @@ class BlockWrite(Protocol):
         """Make the content of all added blocks durable."""
         ...
 
-    def rows(self) -> list[Change]:
+    def rows(self) -> list[Update]:
         """Return the local rows that make the synced blocks part of the store, once committed."""
         ...
 
@@ -80,7 +80,7 @@ class FileWrite(BlockWrite):
     async def sync(self) -> None:
         return
 
-    def rows(self) -> list[Change]:
+    def rows(self) -> list[Update]:
         return []
 
     def close(self) -> None:

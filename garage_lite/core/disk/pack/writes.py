@@ -26,7 +26,7 @@ from garage_lite.core.errors import BlockCorrupt, DiskFull, InvariantBroken, Sto
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer
-from garage_lite.core.table.schema import Change
+from garage_lite.core.table.schema import Update
 
 SMALL_WRITE_BYTES: Final = 256 * KIB
 """Up to this size, blocks are verified and compressed in the shared job that appends them, which
@@ -171,10 +171,10 @@ class PackWrite(BlockWrite):
     def _unsynced(self) -> list[Appended]:
         return [each for each in self.appended if each.record.location.end > each.pack.synced]
 
-    def rows(self) -> list[Change]:
+    def rows(self) -> list[Update]:
         return [*(set_location(each.record) for each in self.appended), *self.state_rows()]
 
-    def state_rows(self) -> list[Change]:
+    def state_rows(self) -> list[Update]:
         """Return the rows that advance the state of the packs past this write."""
         if self._unsynced():
             raise InvariantBroken("a block must be synced before it is indexed")

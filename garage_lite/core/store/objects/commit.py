@@ -62,19 +62,20 @@ from garage_lite.core.table.preconditions import (
     bucket_exists,
     versioning_known,
 )
-from garage_lite.core.table.schema import Change, Update, View
+from garage_lite.core.table.schema import Update, View
 from garage_lite.core.table.version_history import decode_versions, rows_that_decide
 
 
 class CommitFunction(Protocol):
     """Commits the final write of an upload, on the precondition that the upload was not aborted.
 
-    `by` replaces the default writer, `TableCoordinator.write`.
+    `by` replaces the default writer, `TableCoordinator.write`. On a single node, the changes that
+    it receives include the rows of the upload's last blocks.
     """
 
     def __call__(
         self,
-        changes: Sequence[Change],
+        changes: Sequence[Update],
         guard: Guard | None,
         /,
         *,
@@ -173,11 +174,14 @@ class VersionCommit:
         another coordinator created the version with this id, or if it cannot be committed.
         """
         prepared, conditions = once or (None, None)
-        function = AddVersion(self._version, check, self._companions, conditions)
 
         async def decide(
-            changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Precondition]
+            changes: Sequence[Update], guard: Guard | None, /, *, checks: Sequence[Precondition]
         ) -> None:
+            def companions(stamp: VersionTimestamp) -> list[Update]:
+                return [*self._companions(stamp), *changes]
+
+            function = AddVersion(self._version, check, companions, conditions)
             self._version = await self._tables.compare_and_set(
                 self._prefix, function, checks, prepared
             )

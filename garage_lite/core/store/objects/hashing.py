@@ -19,6 +19,8 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.checksums import MultiDigest
 from garage_lite.core.store.objects.sse_c import SseCipher
 
+LOOP_BYTES_MAX: Final = 32 * KIB
+"""A whole stream up to this size is hashed on the event loop, to save the thread hand-off."""
 PARALLEL_BYTES_MIN: Final = 512 * KIB
 """A smaller batch is hashed in one job, because waking more threads costs more than it saves."""
 PARALLEL_STREAMS_MAX: Final = 3
@@ -51,7 +53,7 @@ async def hash_batch(
     """
     loop = asyncio.get_running_loop()
     if streams > PARALLEL_STREAMS_MAX or sum(block.size for block in batch) < PARALLEL_BYTES_MIN:
-        return await loop.run_in_executor(pool, _hash_serially, digests, batch, cipher)
+        return await loop.run_in_executor(pool, hash_serially, digests, batch, cipher)
     updates = digests.split_update([part for block in batch for part in block.parts])
     jobs = [loop.run_in_executor(pool, update) for update in updates]
     hashed = loop.run_in_executor(pool, lambda: [_hash_block(block, cipher) for block in batch])
@@ -59,9 +61,10 @@ async def hash_batch(
     return hashed.result()
 
 
-def _hash_serially(
+def hash_serially(
     digests: MultiDigest, batch: Sequence[PlainBlock], cipher: SseCipher | None
 ) -> list[HashedBlock]:
+    """Do the work of `hash_batch` in the calling thread."""
     hashed = []
     for block in batch:
         digests.update(block.parts)

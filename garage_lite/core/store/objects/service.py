@@ -1,7 +1,7 @@
 """Object operations: put, head, read and delete. Independent of HTTP.
 
 A small object is one write of two rows. A larger object is streamed through a `DataWriter`
-(`writer.py`) and becomes visible with its final write.
+(`writer.py`) and becomes visible with its final write, which on a single node may be its only one.
 """
 
 from __future__ import annotations

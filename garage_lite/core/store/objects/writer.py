@@ -1,21 +1,27 @@
 """Writes a byte stream as blocks, which are either committed as a whole or cleaned up.
 
-    pending row -> for each block: block-list page and block_ref rows, then the block file
-                -> final write, which marks the pending row as done
+    cluster      pending row -> for each block: the block, its block-list page and its reference
+                             -> final write, which marks the pending row as done
+    single node  append blocks -> every 16 MiB: sync, and one record with their rows
+                               -> sync, and the final write with the rows of the remaining blocks
 
-A stream of one block sends its pending row with that block, and a copy sends it with its first
-block references. Over a high-latency link, the final write is pipelined behind the last blocks (see
-`core/cluster/block/pipelined_commit.py`).
+In a cluster, a stream of one block sends its pending row with that block, and a copy sends it with
+its first block references. Over a high-latency link, the final write is pipelined behind the last
+blocks (see `core/cluster/block/pipelined_commit.py`).
 
-A single node collects consecutive blocks into a batch, which shares its thread jobs, its WAL record
-and its round of directory syncs. A batch is limited to the stream's share of the memory budget, and
-does not wait for a slow client. In a cluster, every batch is one block. The batches of a stream are
-hashed in order (`hashing.py`), and up to three are in flight to disk.
+A single node stages its blocks (see `core/cluster/block/staging.py`). The pending row is part of
+the first record before the final write. A short stream has no such record, so it costs one sync of
+its blocks and one WAL record.
 
-If anything fails before the final write, such as an error or a client disconnect, the pending row
-is marked as removed and its cascade deletes everything written. No data leaks, and the previously
-visible state is unchanged. After a crash, the same is done by the worker that finds pending rows of
-an earlier run.
+A single node also collects consecutive blocks into a batch, which shares its thread jobs. A batch
+is limited to the stream's share of the memory budget, and does not wait for a slow client. In a
+cluster, every batch is one block. The batches of a stream are hashed in order (`hashing.py`), and
+up to three are in flight to disk.
+
+If anything fails before the final write, such as an error or a client disconnect, the staged blocks
+are given up. The pending row, if there is one, is marked as removed and its cascade deletes all
+committed rows. No data leaks, and the previously visible state is unchanged. After a crash, the
+same is done by the scrub and by the worker that finds pending rows of an earlier run.
 
 This module knows nothing of objects or uploads. The rows of the final write determine what the data
 becomes.
@@ -25,15 +31,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Executor
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from types import TracebackType
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from garage_lite.core.block.chunker import Chunker
-from garage_lite.core.cluster.block.coordinator import BlockCoordinator, NewBlock
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
+from garage_lite.core.cluster.block.staging import NewBlock, StagedBatch, commit_batches
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.disk.replica import Guard
@@ -47,6 +54,8 @@ from garage_lite.core.limits import (
     PENDING_LEASE_MS,
     UPLOAD_BATCH_BLOCKS,
     UPLOAD_BATCH_BYTES,
+    UPLOAD_STAGED_BLOCKS,
+    UPLOAD_STAGED_BYTES,
 )
 from garage_lite.core.model.block_lists import (
     BlockEntry,
@@ -58,11 +67,17 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
-from garage_lite.core.store.objects.hashing import PlainBlock, hash_batch
+from garage_lite.core.store.objects.hashing import (
+    LOOP_BYTES_MAX,
+    HashedBlock,
+    PlainBlock,
+    hash_batch,
+    hash_serially,
+)
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
-from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
 
 log = logging.getLogger("garage_lite.core.store.writing")
@@ -70,13 +85,15 @@ log = logging.getLogger("garage_lite.core.store.writing")
 _RENEW_MS: Final = PENDING_LEASE_MS // 2
 _BATCH_WAIT_S: Final = 0.1
 """How long a complete block waits for the rest of its batch."""
+_STAGED_WAIT_S: Final = 5.0
+"""How long staged blocks wait for more. They delay layout changes and the sealing of their pack."""
 
 
 class WriteFunction(Protocol):
     """`TableCoordinator.write`, or a replacement with the same signature."""
 
     def __call__(
-        self, changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Precondition]
+        self, changes: Sequence[Update], guard: Guard | None, /, *, checks: Sequence[Precondition]
     ) -> Awaitable[None]: ...
 
 
@@ -87,8 +104,9 @@ class StoreOptions:
     part_bytes_min: int = PART_BYTES_MIN
     compress: bool = True
     blocks_in_flight: int = BLOCKS_IN_FLIGHT_PER_REQUEST
-    """Maximum batches of one stream in flight. Each writes one block at a time."""
+    """Maximum batches of one stream in flight."""
     batch_blocks: int = UPLOAD_BATCH_BLOCKS
+    staged_blocks: int = UPLOAD_STAGED_BLOCKS
 
 
 @dataclass(slots=True)
@@ -159,9 +177,16 @@ class DataWriter:
         self._batch_timer: asyncio.TimerHandle | None = None
         self._hashing = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._in_flight: dict[int, list[Change]] = {}
+        self._in_flight: dict[int, list[Update]] = {}
         """Rows of the batches that were sent but not yet acknowledged, by offset."""
         self._unsent = 0
+        self._open_batches: list[StagedBatch] = []
+        """The staged batches that are not closed yet, in whatever state."""
+        self._staged: list[StagedBatch] = []
+        """Those that have been appended and wait for a record."""
+        self._staged_timer: asyncio.TimerHandle | None = None
+        self._ended = False
+        """Whether the stream has ended or was abandoned."""
         self._progress = asyncio.Event()
         self._failure: BaseException | None = None
         self._lease_until_ms = 0
@@ -205,7 +230,8 @@ class DataWriter:
             len(chunk), self._storage.options.block_bytes - self._chunker.held
         )
         for parts in self._chunker.feed(chunk):
-            self._begin_soon()
+            if not self._storage.tables.single_node:
+                self._begin_soon()
             self._collect(parts)
             if self._batch_is_full:
                 self._launch()
@@ -236,7 +262,7 @@ class DataWriter:
         """Add references to existing blocks. Like a first block, the first call also writes the
         pending row."""
         blocks = self._storage.blocks
-        rows = self._rows_of(page, end)
+        rows = [*self._rows_of(page, end), *self._lease_if_due()]
         for block in await blocks.add_references([block.hash for block in page], rows):
             # The block file is about to be deleted or is on other nodes. Fetch it while it still
             # exists.
@@ -248,13 +274,21 @@ class DataWriter:
         On return, every block is durable or in flight to distant nodes. `commit` waits for the
         latter.
         """
-        self._cut()
+        self._stop_staging()
+        if parts := self._chunker.cut():
+            self._collect(parts)
         self._reservation.close()
+        if self._batch and not self._tasks and (staged := self._begin_batch()):
+            await self._stage(staged, *self._take_batch(), is_last=True)
+        elif self._batch:
+            self._launch()
         while self._unsent and self._failure is None:
             self._progress.clear()
             await self._progress.wait()
         if not self._can_pipeline:
             await self._wait_below(1)
+        for batch in self._staged:
+            await batch.sync()
         return self._digests.results()
 
     @property
@@ -264,7 +298,7 @@ class DataWriter:
 
     async def commit(
         self,
-        changes: Sequence[Change],
+        changes: Sequence[Update],
         guard: Callable[[], None] | None = None,
         *,
         checks: Sequence[Precondition] = (),
@@ -278,14 +312,29 @@ class DataWriter:
         """
         if by is not None or guard is not None or not self._can_pipeline:
             await self._wait_below(1)
-        if self._begun is not None:
-            if self._storage.now_ms() > self._lease_until_ms:
-                raise Unavailable("this upload took too long and was given up")
-            checks = [Precondition(PreconditionKind.NOT_ABORTED, self._row), *checks]
+        if self._begun is not None and self._storage.now_ms() > self._lease_until_ms:
+            raise Unavailable("this upload took too long and was given up")
         write: WriteFunction = by or self._write_pipelined
-        self._last_write = asyncio.create_task(_awaited(write(changes, guard, checks=checks)))
+        self._last_write = asyncio.create_task(self._write_last(write, changes, guard, checks))
         await asyncio.shield(self._last_write)
         self._committed = True
+
+    async def _write_last(
+        self,
+        write: WriteFunction,
+        changes: Sequence[Update],
+        guard: Guard | None,
+        checks: Sequence[Precondition],
+    ) -> None:
+        if self._staged and not self._storage.tables.single_node:
+            self._flush()
+            await self._wait_below(1)
+        # Nothing may suspend from here until `write` has chosen between a single node and a quorum.
+        if self._begun is not None:
+            checks = [Precondition(PreconditionKind.NOT_ABORTED, self._row), *checks]
+        rows = [row for batch in self._staged for row in batch.rows()]
+        await write([*rows, *changes], guard, checks=checks)
+        self._close_batches(self._take_staged())
 
     @property
     def _unacknowledged(self) -> list[bytes]:
@@ -293,14 +342,14 @@ class DataWriter:
 
     @property
     def _can_pipeline(self) -> bool:
-        is_sent = self._failure is None and not self._unsent
+        is_sent = self._failure is None and not self._unsent and not self._open_batches
         return is_sent and bool(
             self._storage.blocks.pipelined_commit.recipients(self._unacknowledged)
         )
 
     async def _write_pipelined(
         self,
-        changes: Sequence[Change],
+        changes: Sequence[Update],
         guard: Callable[[], None] | None,
         *,
         checks: Sequence[Precondition],
@@ -318,13 +367,15 @@ class DataWriter:
 
     async def abandon(self) -> None:
         """Wait for the writes in flight, then hand all written data to the cascade for deletion."""
+        self._stop_staging()
         self._reservation.close()
         self._storage.budget.release_detached(self._take_batch()[1])
         while self._tasks:
             await asyncio.wait(self._tasks)
+        if self._last_write is not None and not await _failed(self._last_write):
+            return
+        await self._discard_batches()
         try:
-            if self._last_write is not None and not await _failed(self._last_write):
-                return
             if self._begun is None:
                 return
             tables = self._storage.tables
@@ -382,13 +433,18 @@ class DataWriter:
         return taken
 
     def _launch(self) -> None:
-        first = self._begun is None
-        task = asyncio.create_task(self._store(*self._take_batch(), first))
-        if first:
-            self._begun = task
+        if staged := self._begin_batch():
+            self._spawn(self._stage(staged, *self._take_batch(), is_last=False))
+            return
+        task = self._spawn(self._send(*self._take_batch(), self._begun is None))
+        self._begun = self._begun or task
         self._unsent += 1
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._stored)
+        return task
 
     def _stored(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -404,45 +460,131 @@ class DataWriter:
         if self._failure is not None:
             raise self._failure
 
-    async def _store(self, batch: list[PlainBlock], borrowed: int, first: bool) -> None:
-        """Hash and store one batch. If `first` is true, the pending row is written with it."""
+    async def _hash(self, batch: list[PlainBlock]) -> list[NewBlock]:
+        """Hash a batch after all earlier ones, and empty it. Raises the error of an earlier one."""
         storage = self._storage
+        async with self._hashing:
+            if self._failure is not None:
+                raise self._failure
+            streams = storage.budget.reservation_count
+            hashed = await hash_batch(storage.pool, self._digests, batch, self._cipher, streams)
+        return self._with_rows(batch, hashed)
+
+    def _with_rows(self, batch: list[PlainBlock], hashed: list[HashedBlock]) -> list[NewBlock]:
+        ends = [block.offset + block.size for block in batch]
+        batch.clear()  # frees the plaintext of encrypted blocks
+        return [
+            NewBlock(name, parts, self._rows_of([BlockEntry(sum(map(len, parts)), name)], end))
+            for (name, parts), end in zip(hashed, ends, strict=True)
+        ]
+
+    def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Update]:
+        reference = BlockRef(self._bucket).encode()
+        rows = [Update(page_row(self._bucket, self.data, end=end), encode_page(page))]
+        return rows + [Update(block_ref_row(block.hash, self.data), reference) for block in page]
+
+    @property
+    def _compress(self) -> bool:
+        return self._storage.options.compress and self._cipher is None
+
+    async def _send(self, batch: list[PlainBlock], borrowed: int, first: bool) -> None:
+        """Store a batch on its replicas. If `first` is true, the pending row is written with it."""
         try:
-            async with self._hashing:
-                if self._failure is not None:
-                    return
-                streams = storage.budget.reservation_count
-                hashed = await hash_batch(storage.pool, self._digests, batch, self._cipher, streams)
-            ends = [block.offset + block.size for block in batch]
-            batch.clear()  # frees the plaintext of encrypted blocks
+            offset = batch[0].offset
+            blocks = await self._hash(batch)
             if not first:
                 await self.begin()
-            blocks = [
-                NewBlock(name, parts, self._rows_of([BlockEntry(sum(map(len, parts)), name)], end))
-                for (name, parts), end in zip(hashed, ends, strict=True)
-            ]
-            self._in_flight[ends[-1]] = [row for block in blocks for row in block.rows]
+            blocks[0] = blocks[0]._replace(rows=[*blocks[0].rows, *self._lease_if_due()])
+            self._in_flight[offset] = [row for block in blocks for row in block.rows]
             self._unsent -= 1
             self._progress.set()
-            compress = storage.options.compress and self._cipher is None
-            await storage.blocks.put_batch(blocks, compress=compress)
-            del self._in_flight[ends[-1]]
+            await self._storage.blocks.put_batch(blocks, compress=self._compress)
+            del self._in_flight[offset]
         finally:
-            storage.budget.release_detached(borrowed)
+            self._storage.budget.release_detached(borrowed)
 
-    def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Change]:
-        reference = BlockRef(self._bucket).encode()
-        rows: list[Change] = [Update(page_row(self._bucket, self.data, end=end), encode_page(page))]
-        rows += [Update(block_ref_row(block.hash, self.data), reference) for block in page]
-        if self._storage.now_ms() > self._lease_until_ms - _RENEW_MS:
-            rows.append(self._lease())
-        return rows
+    # --- staged blocks of a single node
+
+    def _begin_batch(self) -> StagedBatch | None:
+        staged = self._storage.blocks.stage()
+        if staged is not None:
+            self._open_batches.append(staged)
+        return staged
+
+    async def _stage(
+        self, staged: StagedBatch, batch: list[PlainBlock], borrowed: int, *, is_last: bool
+    ) -> None:
+        """Hash and append a batch. `is_last` means that the stream has ended and no other batch is
+        in flight."""
+        try:
+            if is_last and self._offset <= LOOP_BYTES_MAX:
+                blocks = self._with_rows(batch, hash_serially(self._digests, batch, self._cipher))
+            else:
+                blocks = await self._hash(batch)
+            await staged.add(blocks, compress=self._compress, sync=is_last)
+        finally:
+            self._storage.budget.release_detached(borrowed)
+        self._staged.append(staged)
+        if self._ended:
+            return
+        if (
+            sum(each.size for each in self._staged) >= UPLOAD_STAGED_BYTES
+            or sum(len(each.blocks) for each in self._staged) >= self._storage.options.staged_blocks
+        ):
+            self._flush()
+        elif self._staged_timer is None:
+            self._staged_timer = asyncio.get_running_loop().call_later(_STAGED_WAIT_S, self._flush)
+
+    def _flush(self) -> None:
+        """Start to commit the staged batches, so that they belong to the pending row."""
+        task = self._spawn(self._commit_batches(self._take_staged(), self._begun is None))
+        self._begun = self._begun or task
+
+    async def _commit_batches(self, batches: list[StagedBatch], first: bool) -> None:
+        if not first:
+            await self.begin()
+        await commit_batches(self._storage.blocks.store, batches, self._lease_if_due())
+        self._close_batches(batches)
+
+    def _take_staged(self) -> list[StagedBatch]:
+        self._cancel_staged_timer()
+        taken, self._staged = self._staged, []
+        return taken
+
+    def _stop_staging(self) -> None:
+        """Leave all staged batches to the final write."""
+        self._ended = True
+        self._cancel_staged_timer()
+
+    def _cancel_staged_timer(self) -> None:
+        if self._staged_timer is not None:
+            self._staged_timer.cancel()
+            self._staged_timer = None
+
+    def _close_batches(self, batches: Sequence[StagedBatch]) -> None:
+        for batch in batches:
+            self._open_batches.remove(batch)
+            batch.close()
+
+    async def _discard_batches(self) -> None:
+        """Give up the batches that were not committed. No write of them may be in flight."""
+        batches, self._staged = list(self._open_batches), []
+        self._close_batches(batches)
+        try:
+            for batch in batches:
+                await batch.queue_unreferenced()
+        except GarageLiteError as error:
+            log.warning("blocks of a failed upload are left to the scrub: %s", error)
 
     # --- pending row
 
     @property
     def _row(self) -> bytes:
         return pending_row(self._bucket, self.data)
+
+    def _lease_if_due(self) -> list[Update]:
+        """Return the pending row if it has never been written or its lease must be renewed."""
+        return [self._lease()] if self._storage.now_ms() > self._lease_until_ms - _RENEW_MS else []
 
     def _lease(self) -> Update:
         self._lease_until_ms = self._storage.now_ms() + PENDING_LEASE_MS
@@ -452,10 +594,6 @@ class DataWriter:
         storage = self._storage
         pending = Pending(state, self._lease_until_ms, storage.node, storage.boot)
         return Update(self._row, pending.encode())
-
-
-async def _awaited(write: Awaitable[None]) -> None:
-    await write
 
 
 async def _failed(task: asyncio.Task[None]) -> bool:

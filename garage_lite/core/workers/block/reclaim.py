@@ -7,8 +7,8 @@ The delay covers two things, and this worker checks each of them instead:
     a reference that has not       A read quorum of the block's owners must report that they have
     arrived here yet               no reference, and no owner may report one.
 
-An upload that deduplicates against a block needs no delay. It holds the block's lock, so either its
-reference is counted here, or it finds the file missing and stores the block again.
+An upload that deduplicates against a block needs no delay. It holds the block's lock or a lease on
+it, so either the block is kept here, or the upload finds it missing and stores it again.
 """
 
 from __future__ import annotations

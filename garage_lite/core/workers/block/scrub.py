@@ -245,7 +245,7 @@ class ScrubWorker:
             kept = facts.owner and facts.live
             if kept or self._store.entry(block) is not None:
                 return
-            if checked is FileCheckResult.QUARANTINED and not facts.present:
+            if checked is FileCheckResult.QUARANTINED and not (facts.present or facts.leased):
                 await self._store.files.delete(block)
             else:
                 await self._store.queue_resync(block)

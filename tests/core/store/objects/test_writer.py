@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from blake3 import blake3
 
+from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.errors import DiskFull, StorageFailed, Unavailable
 from garage_lite.core.ids import DataId
 from garage_lite.core.limits import PENDING_LEASE_MS
@@ -44,9 +45,16 @@ async def write(attempt: DataWriter, content: bytes) -> None:
         await attempt.add(content[at : at + 400])
 
 
-async def test_each_block_is_owned_by_a_row_before_it_is_there(w: World) -> None:
+async def write_committed(w: World, attempt: DataWriter, content: bytes) -> None:
+    """Write whole blocks, and wait until their rows are committed or that has failed."""
+    w.storage.options = replace(OPTIONS, batch_blocks=1, staged_blocks=1)
+    await write(attempt, content)
+    await attempt._wait_below(1)
+
+
+async def test_committed_blocks_are_owned_by_a_pending_row(w: World) -> None:
     async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
-        await write(attempt, pattern(3 * BLOCK))
+        await write_committed(w, attempt, pattern(3 * BLOCK))
         digests = await attempt.end()
         assert digests == {MD5: hashlib.md5(pattern(3 * BLOCK)).digest()}
         assert attempt.size == 3 * BLOCK
@@ -62,7 +70,7 @@ async def test_batches_in_flight_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most: int
 ) -> None:
     async with World(tmp_path, replace(OPTIONS, blocks_in_flight=most)) as w:
-        put, running, seen = w.blocks.put_batch, 0, set()
+        put, running, seen = StagedBatch.add, 0, set()
 
         async def counted(*arguments: Any, **named: Any) -> None:
             nonlocal running
@@ -72,7 +80,7 @@ async def test_batches_in_flight_are_limited(
             await put(*arguments, **named)
             running -= 1
 
-        monkeypatch.setattr(w.blocks, "put_batch", counted)
+        monkeypatch.setattr(StagedBatch, "add", counted)
         async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
             await write(attempt, pattern(40 * BLOCK))
             await attempt.end()
@@ -81,11 +89,10 @@ async def test_batches_in_flight_are_limited(
 
 async def test_a_long_upload_renews_its_lease(w: World) -> None:
     async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
-        await write(attempt, pattern(BLOCK))
-        await attempt.begin()
+        await write_committed(w, attempt, pattern(BLOCK))
         first = await pending(w)
         w.clock.us += PENDING_LEASE_MS * 1000 * 2 // 3
-        await write(attempt, pattern(BLOCK, seed=1))
+        await write_committed(w, attempt, pattern(BLOCK, seed=1))
         await attempt.end()
         assert (await pending(w)).lease_until_ms > first.lease_until_ms
     await w.nothing_left()
@@ -93,7 +100,7 @@ async def test_a_long_upload_renews_its_lease(w: World) -> None:
 
 async def test_fenced_data_becomes_part_of_nothing(w: World) -> None:
     async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
-        await write(attempt, pattern(2 * BLOCK))
+        await write_committed(w, attempt, pattern(2 * BLOCK))
         await attempt.end()
         gone = Pending(PendingState.REMOVED, 0, w.storage.node, w.storage.boot)
         await w.tables.write([Update(pending_row(w.bucket.id, DATA), gone.encode())])
@@ -122,7 +129,7 @@ async def test_a_refused_attempt_takes_no_room(w: World, monkeypatch: pytest.Mon
     monkeypatch.setattr(w.tables, "write", full)
     with pytest.raises(DiskFull):
         async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
-            await write(attempt, pattern(3 * BLOCK))
+            await write_committed(w, attempt, pattern(3 * BLOCK))
             await attempt.end()
     assert not written
 
@@ -164,13 +171,13 @@ async def test_the_hashes_of_one_stream_run_at_once(monkeypatch: pytest.MonkeyPa
 
 def record_batches(w: World, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Return a list that receives the number of blocks in each batch."""
-    put, sizes = w.blocks.put_batch, []
+    put, sizes = StagedBatch.add, []
 
-    async def recorded(blocks: Any, *, compress: bool) -> None:
+    async def recorded(batch: StagedBatch, blocks: Any, **named: bool) -> None:
         sizes.append(len(blocks))
-        await put(blocks, compress=compress)
+        await put(batch, blocks, **named)
 
-    monkeypatch.setattr(w.blocks, "put_batch", recorded)
+    monkeypatch.setattr(StagedBatch, "add", recorded)
     return sizes
 
 
@@ -206,20 +213,21 @@ async def test_an_abandoned_batch_is_dropped(w: World) -> None:
     await w.nothing_left()
 
 
-async def test_a_batch_is_referenced_and_locked_before_it_is_stored(
+async def test_a_batch_is_leased_until_its_rows_are_durable(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    put, seen = w.files.put_batch, []
+    commit, seen = w.tables.write, []
 
-    async def observed(blocks: Any, *, compress: bool) -> None:
-        seen.append((await w.count(Table.BLOCK_REF), len(w.blocks.store.locks)))
-        await put(blocks, compress=compress)
+    async def observed(*arguments: Any, **named: Any) -> None:
+        await commit(*arguments, **named)
+        seen.append((await w.count(Table.BLOCK_REF), len(w.blocks.store.leases)))
 
     monkeypatch.setattr(writer, "_BATCH_WAIT_S", 3600)
-    monkeypatch.setattr(w.files, "put_batch", observed)
+    monkeypatch.setattr(w.tables, "write", observed)
     content = bytes(2 * BLOCK) + pattern(BLOCK) + bytes(BLOCK)
     await w.put(b"key", content)
     assert seen == [(2, 2)]
+    assert not len(w.blocks.store.leases)
     assert await w.get(b"key") == content
     await w.objects.delete(w.bucket, b"key")
     await w.nothing_left()
@@ -228,14 +236,14 @@ async def test_a_batch_is_referenced_and_locked_before_it_is_stored(
 async def test_blocks_are_digested_in_order_however_slow_a_thread_is(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    hash_serially = hashing._hash_serially
+    hash_serially = hashing.hash_serially
 
     def slow(digests: MultiDigest, batch: list[PlainBlock], cipher: SseCipher | None) -> Any:
         if batch[0].offset == 0:
             time.sleep(0.03)
         return hash_serially(digests, batch, cipher)
 
-    monkeypatch.setattr(hashing, "_hash_serially", slow)
+    monkeypatch.setattr(hashing, "hash_serially", slow)
     version = await w.put(b"key", pattern(12 * BLOCK))
     assert version.etag == hashlib.md5(pattern(12 * BLOCK)).digest()
 

@@ -1,0 +1,109 @@
+"""Blocks that a single node has written, and whose rows it has not committed yet.
+
+    lease the blocks -> append -> sync -> one WAL record with their pages, references and index rows
+
+Several batches can share the sync and the record, and the record can be the one that stores the
+version. Until it is durable, the appended records are not part of the store. If it is never
+written, they are garbage for compaction. After a crash they are indexed at the next start, and the
+scrub removes them because nothing refers to them.
+
+A batch holds the layout's ack lock from its creation. If the node joins a cluster meanwhile, the
+rows can therefore still be written here alone, and are synced to their new replicas like all
+earlier rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import NamedTuple
+
+from garage_lite.core.block.resync import deletion_rows
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Buffer
+from garage_lite.core.table.schema import Update
+
+
+class NewBlock(NamedTuple):
+    """A block with its freshly computed hash, and the rows that refer to it."""
+
+    hash: BlockHash
+    parts: Sequence[Buffer]
+    rows: Sequence[Update]
+
+
+class StagedBatch:
+    """One batch of blocks. Call `add` once, `sync`, commit `rows`, and then `close`."""
+
+    def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
+        self.blocks: list[BlockHash] = []
+        self.size = 0
+        """Bytes of the blocks before compression."""
+        self._store = store
+        self._rows: list[Update] = []
+        self._write = store.files.begin_write()
+        self._held = ExitStack()
+        self._held.callback(layout.end_write, layout.begin_write())
+
+    async def add(self, blocks: Sequence[NewBlock], *, compress: bool, sync: bool) -> None:
+        """Write the blocks, after which their buffers are free. Raises DiskFull, StorageFailed."""
+        store = self._store
+        self.blocks = [block.hash for block in blocks]
+        self.size = sum(len(part) for block in blocks for part in block.parts)
+        self._rows = [row for block in blocks for row in block.rows]
+        # A block that is already stored is not written again. The lease prevents new deletions, and
+        # one that has begun holds the lock. Only one lock is taken at a time, and none is kept.
+        self._held.enter_context(store.leases.hold(*self.blocks))
+        for block in self.blocks:
+            await store.locks.wait_for_holders(block)
+        plain = [(block.hash, block.parts) for block in blocks]
+        await self._write.add(plain, compress=compress, sync=sync)
+
+    async def sync(self) -> None:
+        """Make the blocks durable, unless a later sync has. Raises DiskFull, StorageFailed."""
+        await self._write.sync()
+
+    def rows(self) -> list[Update]:
+        """Return the rows of the synced blocks, which must go into one record on this node."""
+        return [*self._rows, *self._write.rows()]
+
+    def close(self) -> None:
+        """End the batch. Its rows must be durable, or certain not to be committed any more."""
+        with self._held:
+            self._write.close()
+
+    async def queue_unreferenced(self) -> None:
+        """Queue the blocks for deletion that are stored although the rows were not committed.
+
+        That happens before packs are enabled, since a single file is part of the store at once.
+        Raises DiskFull, StorageFailed or Unavailable.
+        """
+        store = self._store
+        rows = [
+            row
+            for block in dict.fromkeys(self.blocks)
+            if store.files.has(block) and store.entry(block) is None
+            if not store.local_state(block).live
+            for row in deletion_rows(block, store.clock.now_us())
+        ]
+        if rows:
+            await store.write(rows)
+
+
+async def commit_batches(
+    store: BlockStore, batches: Sequence[StagedBatch], others: Sequence[Update]
+) -> None:
+    """Sync the batches, and write their rows and `others` to this node as one record.
+
+    The caller must not be cancelled, because it could not tell when to close the batches. Raises
+    DiskFull, StorageFailed or Unavailable.
+    """
+    for batch in batches:
+        await batch.sync()
+    rows = [*others, *(row for batch in batches for row in batch.rows())]
+    if store.tables.single_node:
+        await store.tables.write(rows)
+    else:
+        await store.replica.apply(rows, store.clock.now_us() // 1000, None, False)
