@@ -21,6 +21,7 @@ from tests.durability.load import Owed, Writer
 from tests.durability.small_disk import small_disk
 from tests.durability.test_kill import BUCKET, begun, connect, load_until
 from tests.process import Key, NodeProcess
+from tests.stored_blocks import stored_blocks
 
 SMALL = {f"small-{number:02}": b"%02d " % number * 80 for number in range(60)}
 KILLS = 5
@@ -118,10 +119,10 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     client.close()
     node.kill()
     metalog = node.directory / "meta" / "metalog"
-    blocks = sorted(p for p in (node.directory / "data").rglob("*") if len(p.name) == 64)
+    blocks = list(stored_blocks(node.directory / "data").values())
     assert len(blocks) == 3
-    flipped(blocks[0], 1000)
-    blocks[1].unlink()
+    blocks[0].damage()
+    blocks[2].lose()
     log = max(metalog.glob("log-*"))
     flipped(log, log.read_bytes().index(SMALL["small-30"]))
 
@@ -129,7 +130,7 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     names = hurt(found, "block")
     assert len(names) == 2 and names < {f"{BUCKET}/{name}" for name in ("one", "two", "three")}
     assert hurt(found, "log") == {str(log)}
-    assert str(blocks[0]) in hurt(found, "block file")
+    assert str(blocks[0].path) in hurt(found, "block file")
     secrets = (key.secret_key, (node.directory / "meta" / "node_key").read_bytes().hex())
     text = (node.directory / "first.json").read_text()
     assert not any(secret in text for secret in secrets)

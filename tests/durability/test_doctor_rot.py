@@ -22,6 +22,7 @@ from garage_lite.node import METALOG
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.durability.test_kill import BUCKET, begun, connect
 from tests.process import NodeProcess
+from tests.stored_blocks import stored_blocks
 
 ROTS = 12
 METADATA_CHECKS = {"log", "segment", "manifest", "counter", "row"}
@@ -42,7 +43,7 @@ def hurt_by_nobody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         client.close()
     finally:
         node.kill()
-    next(path for path in (node.directory / "data").rglob("*") if len(path.name) >= 64).unlink()
+    list(stored_blocks(node.directory / "data").values())[-1].lose()
     assert examine_node(patient(node.directory), with_repair=True).repairs
     yield node.directory
 

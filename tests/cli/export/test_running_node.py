@@ -1,7 +1,6 @@
 """Exports through real node processes."""
 
 import itertools
-import os
 import subprocess
 import threading
 
@@ -12,6 +11,7 @@ from botocore.config import Config
 from tests.cli.export.folders import contents, files, records
 from tests.process import PROGRAM, REGION, NodeProcess
 from tests.release.dataset import MIB, noise
+from tests.stored_blocks import stored_blocks
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_a_block_that_is_lost_in_the_middle_fails_only_its_object(running, tmp_p
     node, s3 = running
     s3.put_object(Bucket="photos", Key="broken", Body=noise("b", 6 * MIB + 77))
     s3.put_object(Bucket="photos", Key="whole", Body=noise("w", MIB))
-    min((tmp_path / "data").glob("??/??/*"), key=os.path.getsize).unlink()
+    min(stored_blocks(tmp_path / "data").values(), key=lambda each: each.length).damage()
     code, output = export(node, "photos", tmp_path / "out")
     assert code == 1 and "Not exported: broken: " in output
     assert files(tmp_path / "out") == {"whole": noise("w", MIB)}
