@@ -21,6 +21,7 @@ import pytest
 from garage_lite.config import Config, from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.resync import entry_key
+from garage_lite.core.block.scrub import ScrubPhase
 from garage_lite.core.cluster.table import single_node
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.block_lists import BlockRef
@@ -148,7 +149,12 @@ async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None
 
 async def check_nothing_left_over(node: Node) -> None:
     """Check that no pending data or cascade remains, and that every block file is referenced or
-    queued for deletion."""
+    queued for deletion. A block that was appended just before the cut is found by the scrub."""
+    scrub = node.background.scrub
+    await scrub.command("start")
+    async with asyncio.timeout(600):
+        while scrub.state.phase is not ScrubPhase.WAITING:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
     tables = node.tables
     for table in (Table.PENDING, Table.CASCADE):
         async for keys, _ in tables.scan(bytes((table,)), bytes((table + 1,))):
