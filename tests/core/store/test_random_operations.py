@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from tests.core.store.multipart.test_service import complete, create, put_part
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
 
 KEYS = [b"a", b"b", b"b/c", b"\0", b"long" * 200]
 SIZES = [0, 1, 99, 100, 101, BLOCK, 2 * BLOCK + 1, 4 * BLOCK + 500]
@@ -143,9 +144,11 @@ async def test_what_a_dead_writer_left_behind_goes(tmp_path: Path) -> None:
                     await asyncio.Event().wait()
                 return await super().read()
 
+        w.storage.options = replace(OPTIONS, batch_blocks=1, staged_blocks=1)
         put = asyncio.create_task(w.put(b"key", Stalled(pattern(9 * BLOCK))))
         await stopped.wait()
-        await asyncio.sleep(0.05)
+        while w.budget.detached or len(w.blocks.store.leases):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
         await w.metadata.close()
         put.cancel()
         with pytest.raises(asyncio.CancelledError):
