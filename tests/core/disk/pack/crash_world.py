@@ -76,6 +76,15 @@ class World:
             await self.store.put(named(content), [content], compress=True, verify=False)
             self.files.mark(("put", content))
 
+    async def put_batch(self, contents):
+        """Store blocks in this order. That of concurrent puts is up to the event loop."""
+        for one in contents:
+            self.files.mark(("putting", one))
+        with self._may_fail():
+            await self.store.put_batch([(named(one), [one]) for one in contents], compress=True)
+            for one in contents:
+                self.files.mark(("put", one))
+
     async def put_slowly(self, contents, meanwhile):
         """Append without a sync, and commit the rows only after other work and a snapshot."""
         with self._may_fail(), self.store.begin_write() as write:
@@ -132,7 +141,7 @@ async def deletes(world):
 
 async def compaction(world):
     async with world.running():
-        await world.put(*SMALL)
+        await world.put_batch(SMALL)
         world.snapshot()
         await world.delete(*SMALL[::2])
         await asyncio.gather(world.maintain(), world.put(SMALL[0], CONTENTS[2]))
@@ -141,7 +150,7 @@ async def compaction(world):
 async def deletes_during_a_move(world):
     """Delete a block, and replace another, after compaction has read them."""
     async with world.running():
-        await world.put(*SMALL)
+        await world.put_batch(SMALL)
     async with world.running() as store:
         await world.delete(*SMALL[::2])
         appender = store.compaction._packs.appender
@@ -161,17 +170,19 @@ async def deletes_during_a_move(world):
 
         appender.submit = submit
         await world.maintain()
-        if appender.submit is not submit and not world.refused:
+        if not (world.refused or store.rescan.unreadable):
+            assert store.compaction.moved_bytes
             assert not store.has(named(SMALL[15])), "a deleted block came back"
 
 
 async def compaction_on_a_full_disk(world):
     async with world.running():
-        await world.put(*SMALL)
+        await world.put_batch(SMALL)
         await world.delete(*SMALL[::2])
         world.files.capacity = world.files.used_bytes() + 3 * 4096
         try:
             await world.maintain()
+            assert world.refused or world.store.compaction.moved_bytes
         finally:
             world.files.capacity = 1 << 40
 
@@ -369,6 +380,7 @@ async def check_errors(workload, error, *, forever=False, only=None):
     """Fail each call on the data directories in turn, and return how many runs noticed."""
     noticed = 0
     for nth in itertools.count():
+        asyncio.get_running_loop().random.seed(0)  # the same calls in the same order each time
         world, calls = World(), itertools.count()
 
         def fault(call, path, nth=nth, calls=calls):
