@@ -336,7 +336,7 @@ def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -
             await limit(sim)
         with pytest.raises(DiskFull):
             await put(first, 0, 2 * LIMIT)
-        assert first.running is not None and stored_blocks(first)
+        assert first.running is not None and block_bytes(first)
         await cluster.until(lambda: not block_bytes(first), MINUTE)
         await asyncio.sleep(1)
         assert not first.running.space.is_freeing
