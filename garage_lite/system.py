@@ -21,6 +21,9 @@ _STATM: Final = "/proc/self/statm"
 part. See proc(5)."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _OPEN_FILES: Final = 65_536
+_ID_BYTES: Final = 16
+"""The length of a version id."""
+_IDS_PER_DRAW: Final = 64
 _MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
 """M_ARENA_MAX, M_MMAP_THRESHOLD and M_TRIM_THRESHOLD from glibc's malloc.h, with their values."""
 
@@ -38,10 +41,24 @@ class SystemClock:
 
 
 class SystemEntropy:
-    """An `Entropy` source backed by the operating system's random number generator."""
+    """An `Entropy` source backed by the operating system's random number generator.
+
+    Ids are drawn many at a time, because every PUT needs one and the system call releases the GIL.
+    An instance may be shared by threads, but not across a fork.
+    """
+
+    def __init__(self) -> None:
+        self._ids: list[bytes] = []
 
     def token(self, length: int) -> bytes:
-        return os.urandom(length)
+        if length != _ID_BYTES:
+            return os.urandom(length)
+        try:
+            return self._ids.pop()
+        except IndexError:
+            block = os.urandom(_IDS_PER_DRAW * length)
+            self._ids = [block[at : at + length] for at in range(length, len(block), length)]
+            return block[:length]
 
 
 def minute_of_day(now_us: int) -> int:

@@ -10,7 +10,12 @@ import pytest
 
 from garage_lite.core.limits import MEMORY_KEPT
 from garage_lite.server import main as server_main
-from garage_lite.system import anonymous_bytes, give_back_free_memory, raise_open_files_limit
+from garage_lite.system import (
+    SystemEntropy,
+    anonymous_bytes,
+    give_back_free_memory,
+    raise_open_files_limit,
+)
 
 MIB = 1 << 20
 PIECE_BYTES = 64 * 1024
@@ -54,3 +59,11 @@ def test_more_files_may_be_open_than_a_shell_gives() -> None:
         assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == min(before[1], 65_536)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+@pytest.mark.parametrize("length", [8, 16, 32])
+def test_tokens_have_their_length_and_do_not_repeat(length: int) -> None:
+    entropy = SystemEntropy()
+    tokens = {entropy.token(length) for _ in range(1000)}
+    assert len(tokens) == 1000
+    assert set(map(len, tokens)) == {length}

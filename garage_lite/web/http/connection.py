@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from asyncio import selector_events
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from aiohttp import EMPTY_PAYLOAD, StreamReader
 from aiohttp.http import RawRequestMessage
@@ -108,8 +108,9 @@ class StrictConnection(BoundedConnection):
         body.set_exception(IncompleteBody())
 
     def _head_arrived(self) -> None:
-        message, body = cast(Any, self._messages[-1])
-        if not self._body.is_eof():
+        message: Any
+        message, body = self._messages[-1]
+        if self._body is not EMPTY_PAYLOAD and not self._body.is_eof():
             # The new message is a parse error inside the previous body, whose reader is not
             # notified.
             self.abort_body(self._body)

@@ -29,6 +29,8 @@ SERVER: Final = "garage-lite"
 UNKNOWN: Final = "Unknown"
 """Metric label for a request that matches no operation."""
 _ID_MASK: Final = (1 << 64) - 1
+_KEEP_ALIVE: Final = SentResponse(keep_alive=True)
+_CLOSE: Final = SentResponse(keep_alive=False)
 
 _SECRET_PARAMETERS = re.compile(r"(x-amz-[^=&]*|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE)
 
@@ -111,7 +113,8 @@ class Endpoint:
         try:
             try:
                 check_header_size(exchange)
-                check_coding(exchange)
+                if exchange.message.chunked:
+                    check_coding(exchange)
                 reply = await self.service.handle(exchange)
             except Exception as error:
                 reply = self._error_response(error, exchange)
@@ -122,7 +125,7 @@ class Endpoint:
                 sent = await send_rest(
                     exchange.protocol, reply.body.removeprefix(exchange.sent_prefix)
                 )
-                return SentResponse(keep_alive=False)
+                return _CLOSE
             # Close after an error with an unread body, which the client might keep sending forever.
             unread = status >= 400 and not exchange.payload.is_eof()
             keep_alive = not self.draining and not unread and exchange.may_keep_alive()
@@ -161,7 +164,7 @@ class Endpoint:
                     request_id,
                     note,
                 )
-        return SentResponse(keep_alive)
+        return _KEEP_ALIVE if keep_alive else _CLOSE
 
     def _error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the error response, and log the details if the server is at fault."""
@@ -186,10 +189,8 @@ def check_coding(exchange: HttpExchange) -> None:
 
     No other coding is decoded, so the stored data would differ from what the client intended.
     """
-    if exchange.message.chunked:
-        coding = exchange.headers.get("Transfer-Encoding", "")
-        if coding.strip().lower() != "chunked":
-            raise BadContent("The only Transfer-Encoding understood here is chunked.")
+    if exchange.headers.get("Transfer-Encoding", "").strip().lower() != "chunked":
+        raise BadContent("The only Transfer-Encoding understood here is chunked.")
 
 
 def request_line(

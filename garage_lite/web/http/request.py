@@ -52,6 +52,7 @@ class HttpExchange:
         "request",
         "request_id",
         "requester",
+        "target",
     )
 
     def __init__(
@@ -64,6 +65,7 @@ class HttpExchange:
     ) -> None:
         self.message = message
         self.method: str = message.method
+        self.target: str = message.path
         self.headers: CIMultiDictProxy[str] = message.headers
         self.payload = payload
         self.protocol = protocol
@@ -78,10 +80,6 @@ class HttpExchange:
         self.requester = "-"
         """The requester's identity for the log, as far as the service has determined it."""
         self._task = task
-
-    @property
-    def target(self) -> str:
-        return self.message.path
 
     @property
     def expects_continue(self) -> bool:

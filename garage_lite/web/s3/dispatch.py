@@ -103,6 +103,7 @@ if HANDLERS.keys() != IMPLEMENTED:
     raise AssertionError("the operations that are built are those with a handler")
 
 _NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
+_EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _SKIPS_CHECKSUM: Final = frozenset(["CompleteMultipartUpload"])
 """Operations whose x-amz-checksum-* headers do not describe the request body."""
@@ -127,7 +128,7 @@ def dispatch_request(
     """
     if request.method == "OPTIONS":
         return cors.preflight(context, request)
-    if post.is_form(request):
+    if request.method == "POST" and post.is_form(request):
         return _dispatch_form(context, verifier, request, stream, send_continue)
     return _dispatch(context, verifier, request, stream, send_continue)
 
@@ -231,7 +232,7 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
     request.operation = find_operation(
         request.method, request.scope, request.query, request.headers
     )
-    if request.access_key.expired(now_us // 1000):
+    if verified.key.expired(now_us // 1000):
         raise KeyExpired
 
 
@@ -265,7 +266,7 @@ def authorize(context: S3Context, request: S3Request) -> None:
     if right is RequiredPermission.CREATE_BUCKET:
         return  # `create_by_key` decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
-    request.bucket = context.directory.resolve(request.bucket_name, request.access_key.id)
+    request.bucket = context.directory.resolve(request.bucket_name, request.verified.key.id)
     try:
         check_permission(request, request.bucket, right)
     except AccessDenied:
@@ -274,7 +275,8 @@ def authorize(context: S3Context, request: S3Request) -> None:
                 raise AccessDenied(_NOT_SIGNED) from None
             raise
         request.by_policy = True
-    check_owner(request, request.bucket, "x-amz-expected-bucket-owner")
+    if _EXPECTED_OWNER in request.headers:
+        check_owner(request, request.bucket, _EXPECTED_OWNER)
 
 
 def _body(request: S3Request, stream: Stream, send_continue: Callable[[], None]) -> RequestBody:

@@ -579,7 +579,7 @@ async def read_version(
     fail.
     """
     if version.kind is VersionKind.INLINE:
-        return _LoadedStream((await _inline(storage, bucket, version, key))[start:end])
+        return _LoadedStream((await read_inline(storage, bucket, version, key))[start:end])
     if start < end and (block := _only_block(storage, bucket, version)) is not None:
         loaded = await _read_only_block(storage, bucket, version, block, start, end)
         if loaded is not None:
@@ -640,12 +640,15 @@ def _keep_loading() -> None:
     """Do nothing. The memory of a block that is being read is released when the read ends."""
 
 
-async def _inline(
+async def read_inline(
     storage: Storage, bucket: BucketId, version: ObjectVersion, key: CustomerKey | None
 ) -> bytes:
+    """Return the plaintext of an inline version. Raises Unavailable if it was just deleted."""
     content = await storage.tables.get(inline_row(bucket, version.id))
     if content is None:
         raise Unavailable("the object just changed; try again")
+    if key is None and version.meta.encryption is None:
+        return content
     cipher = cipher_for(version.meta.encryption, key, DataId(version.id))
     return content if cipher is None else cipher.decrypt(content, 0)
 

@@ -33,7 +33,13 @@ from garage_lite.core.store.objects.commit import (
     read_counters,
 )
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult, delete_many
-from garage_lite.core.store.objects.reader import ByteStream, PartAtOffset, parts_of, read_version
+from garage_lite.core.store.objects.reader import (
+    ByteStream,
+    PartAtOffset,
+    parts_of,
+    read_inline,
+    read_version,
+)
 from garage_lite.core.store.objects.requests import Body, PutRequest, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_c import (
     CustomerKey,
@@ -252,6 +258,12 @@ class Objects:
         """
         check_key(version.meta.encryption, customer_key)
         return await read_version(self._storage, bucket, version, start, end, customer_key)
+
+    def read_inline(
+        self, bucket: BucketId, version: ObjectVersion, customer_key: CustomerKey | None = None
+    ) -> Awaitable[bytes]:
+        """Return the whole plaintext of an inline version. Raises the errors of `read`."""
+        return read_inline(self._storage, bucket, version, customer_key)
 
     def part_ranges(
         self, bucket: BucketId, version: ObjectVersion, start: int = 0

@@ -20,7 +20,7 @@ check."""
 
 def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
     """Raise AccessDenied unless the request's key has the permission on the bucket."""
-    if not (bucket.keys.get(request.access_key.id) or 0) & BITS[permission]:
+    if not (bucket.keys.get(request.verified.key.id) or 0) & BITS[permission]:
         raise AccessDenied(
             f"Access Denied. This key has no {permission.value} right on the bucket."
         )

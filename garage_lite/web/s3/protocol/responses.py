@@ -16,7 +16,7 @@ from typing import Final
 from urllib.parse import quote_from_bytes, urlsplit
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.model.objects import Checksum, ObjectVersion, VersionKind
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.web.http.request import HttpExchange
@@ -170,6 +170,9 @@ async def attach_content(
     Raises the errors of `Objects.read`, and for small content also those of its iterator.
     """
     if end <= start:
+        return
+    if version.kind is VersionKind.INLINE:
+        reply.body = (await objects.read_inline(bucket, version, secret))[start:end]
         return
     stream = await objects.read(bucket, version, start, end, secret)
     if end - start <= _COLLECT_BYTES_MAX:
