@@ -1,6 +1,6 @@
 """Measure the memory and the restart time of a node with many packed blocks.
 
-    python -m tests.bench.packs 200000 2000000
+    python -m tests.bench.packs 20000 2000000
 
 Each node is filled with objects of one block of 3,100 random bytes, through the block store and
 without HTTP. Two million need 8 GB. A restart is timed from the start of the process to the end of
