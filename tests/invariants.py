@@ -312,7 +312,7 @@ BLOCKS: Final = (
     _held(
         32,
         "The blocks of a version that can be seen are referred to at a write quorum.",
-        f"{STORE}/objects/test_writer.py::test_each_block_is_owned_by_a_row_before_it_is_there",
+        f"{STORE}/objects/test_writer.py::test_committed_blocks_are_owned_by_a_pending_row",
         f"{CLUSTER}/block/test_replication.py::"
         "test_a_block_is_at_a_quorum_when_it_is_acknowledged_and_at_all_soon_after",
         SEEDS,

@@ -86,7 +86,7 @@ UPLOAD_BATCH_BYTES: Final = 4 * MIB
 """Maximum size of the blocks that a single node hashes and stores together. They are part of
 `MEMORY_BODY_BUFFERS`, of which one upload with three batches in flight uses 12 MiB."""
 UPLOAD_STAGED_BYTES: Final = 16 * MIB
-UPLOAD_STAGED_BLOCKS: Final = 256
+UPLOAD_STAGED_BLOCKS: Final = 64
 """A single node syncs an upload and commits its rows once it has appended this many bytes or
 blocks. Only the rows are in memory meanwhile, less than 1 KiB for each block."""
 BLOCK_DELETE_DELAY_MS: Final = 600_000

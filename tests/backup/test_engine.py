@@ -157,7 +157,7 @@ async def test_an_unfinished_write_may_lack_its_blocks():
     async with host.running() as node:
         request = PutRequest(await node.bucket(), b"k", Stalled(content(5, 3)))
         async with in_background(node.node.objects.put(request)):
-            await asyncio.sleep(1)
+            await asyncio.sleep(10)  # until the rows of the blocks so far are committed
             files = node.node.storage.blocks.store.files
             assert files.has(first_block(content(5)))
             await files.delete(first_block(content(5)))

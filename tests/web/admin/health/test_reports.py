@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.disk.fs.files import LocalFile
-from garage_lite.core.errors import BlockMissing, StorageFailed, Unavailable
+from garage_lite.core.errors import StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.ports import VolumeState
@@ -147,20 +147,19 @@ async def test_a_check_that_is_under_way_starts_again(lone, monkeypatch):
     assert (check.checked, check.missing, background.resync.length) == (1, 1, 1)
 
 
-async def test_an_interrupted_upload_is_no_missing_block(lone, monkeypatch):
+async def test_an_interrupted_upload_is_no_missing_block(lone):
     await lay_out(lone, "z")
-    background, seen = lone.context.background, []
-
-    async def crash(*_, **__):
+    background, bucket = lone.context.background, await lone.bucket()
+    async with lone.context.storage.data_writer(bytes.fromhex(bucket), bytes(16)) as writer:
+        await writer.add(CONTENT)
+        await writer.end()
+        writer._flush()
+        await writer._wait_below(1)
+        (block,) = [block async for block in lone.context.blocks.referenced()]
+        await lone.context.blocks.files.delete(block)
         background.check_presence()
         await background._presence.work()
-        seen.append((background._presence.checked, background._presence.missing))
-        raise BlockMissing
-
-    monkeypatch.setattr(lone.context.blocks.files, "put", crash)
-    with pytest.raises(BlockMissing):
-        await put(lone, await lone.bucket(), b"a", CONTENT)
-    assert seen == [(1, 0)]
+        assert (background._presence.checked, background._presence.missing) == (1, 0)
 
 
 async def test_two_spellings_of_a_zone_are_kept_and_warned_about(lone, caplog):
