@@ -264,6 +264,7 @@ def _s3_context(node: Node) -> S3Context:
     handler = batching_handler()
     return S3Context(
         directory=node.directory,
+        require_feature=node.features.require_storable,
         objects=node.objects,
         uploads=node.uploads,
         copies=node.copies,

@@ -26,10 +26,12 @@ DELETION_ID_BYTES: Final = 12
 _WITH_TAGS: Final = 2
 _WITH_DELETIONS: Final = 3
 _WITH_POLICY: Final = 4
+_WITH_DOCUMENTS: Final = 5
 _MIGRATIONS: Final[dict[int, Migration]] = {
     TAG: lambda fields: [*fields, _UNSET.pack()],
     _WITH_TAGS: lambda fields: [*fields, []],
     _WITH_DELETIONS: lambda fields: [*fields, _UNSET.pack(), _UNSET.pack()],
+    _WITH_POLICY: lambda fields: [*fields, []],
 }
 
 
@@ -95,6 +97,8 @@ class Bucket:
     """The bucket policy, which grants public access. See policy.py."""
     acl: Lww[Any] = _UNSET
     """`PUBLIC_READ`, or None for a private bucket."""
+    documents: LwwMap[Any] = LwwMap()
+    """Further settings by name. A row that has any cannot be read below feature level 2."""
 
     @property
     def active_deletions(self) -> list[tuple[bytes, DeletionPhase]]:
@@ -122,6 +126,9 @@ class Bucket:
         fields = [self.created_ms, self.deleted, *maps, *packed]
         attempts = [list(closing) for closing in self.deletion_attempts]
         added = [self.tags.pack(), attempts]
+        if self.documents.entries:
+            added += [self.policy.pack(), self.acl.pack(), self.documents.pack()]
+            return encode(_WITH_DOCUMENTS, [*fields, *added])
         if self.policy != _UNSET or self.acl != _UNSET:
             tag = _WITH_POLICY
             added += [self.policy.pack(), self.acl.pack()]
@@ -134,8 +141,8 @@ class Bucket:
     @classmethod
     @row_decoder
     def decode(cls, bucket: BucketId, data: bytes) -> Bucket:
-        fields = decode(data, _WITH_POLICY, _MIGRATIONS)
-        created, deleted, aliases, local, keys, *settings = fields
+        fields = decode(data, _WITH_DOCUMENTS, _MIGRATIONS)
+        created, deleted, aliases, local, keys, *settings, documents = fields
         website, cors, lifecycle, quotas, versioning, tags, attempts, policy, acl = settings
         return cls(
             bucket,
@@ -153,6 +160,7 @@ class Bucket:
             tuple((name, state) for name, state in attempts),
             Lww.unpack(policy),
             Lww.unpack(acl),
+            LwwMap.unpack(documents),
         )
 
     def merge(self, other: Bucket) -> Bucket:
@@ -174,6 +182,7 @@ class Bucket:
             _merge_deletions(self.deletion_attempts, other.deletion_attempts),
             self.policy.merge(other.policy),
             self.acl.merge(other.acl),
+            self.documents.merge(other.documents),
         )
 
 

@@ -16,6 +16,7 @@ from typing import Any, Final, Literal
 
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.codec import canonical
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
@@ -343,6 +344,23 @@ class Buckets:
             bucket = stored_bucket(view, bucket_id)
             changed = {name: getattr(bucket, name).set(settings[name], stamp) for name in settings}
             return [bucket_update(replace(bucket, **changed))]
+
+        await write_edit(self._tables, edit)
+
+    async def set_documents(self, bucket_id: BucketId, documents: Mapping[str, Any]) -> None:
+        """Set entries of `Bucket.documents` in one step. None removes an entry.
+
+        Older nodes cannot read the row afterwards, so call `FeatureGate.require_storable` first.
+        Removing what is not set changes nothing, and needs no such call.
+        """
+
+        def edit(view: View, stamp: int) -> list[Update]:
+            bucket = stored_bucket(view, bucket_id)
+            changed = bucket.documents
+            for name, document in documents.items():
+                if document is not None or changed.entries:
+                    changed = changed.set(name, canonical(document), stamp)
+            return [bucket_update(replace(bucket, documents=changed))]
 
         await write_edit(self._tables, edit)
 

@@ -27,6 +27,10 @@ class Feature(Enum):
     PART_LISTS_BY_ETAG = 2, "Separate part lists for each completion of an upload"
     EARLY_DELETION = 2, "Early deletion of data on a full disk"
     BUCKET_FLUSH = 2, "Syncing the replicas of a bucket on request"
+    OBJECT_LOCK = 2, "Object Lock"
+    ACCESS_CONTROL = 2, "Fine-grained access control"
+    ENCRYPTION = 2, "Server-side encryption"
+    NOTIFICATIONS = 2, "Event notification"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

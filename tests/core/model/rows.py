@@ -153,6 +153,7 @@ buckets = st.builds(
         ids(12), st.sampled_from([int(each) for each in DeletionPhase]), max_size=2
     ).map(lambda closings: tuple(sorted(closings.items()))),
     *[registers(documents)] * 2,
+    maps(documents),
 )
 bucket_states = st.builds(BucketState, registers(st.integers(0, 2)))
 aliases = st.builds(Alias, registers(st.none() | ids(32)))

@@ -88,6 +88,15 @@ class FeatureGate:
                 f" Upgrade and connect these nodes first: {self._names_below(feature.level)}."
             )
 
+    def require_storable(self, feature: Feature) -> None:
+        """Raise NotAllowedHere, with the reason, unless `may_store` is true."""
+        self.require(feature)
+        if not self.may_store(feature):
+            raise NotAllowedHere(
+                f"{feature.title} can't be used while the update of a node may still be rolled"
+                " back. Try again when the update has finished."
+            )
+
     def level_of(self, node: NodeId) -> int:
         """Return a node's last known level, or 0 if it has never connected."""
         return self._known.get(node, 0)

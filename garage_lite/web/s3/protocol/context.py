@@ -13,6 +13,7 @@ from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.wire.features import Feature
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,3 +55,5 @@ class S3Context:
     arguments."""
     log_requests: bool = True
     """Whether successful requests are logged too."""
+    require_feature: Callable[[Feature], None] = lambda _: None
+    """Raises NotAllowedHere unless every node can store what a feature needs."""
