@@ -17,6 +17,21 @@ BITS: Final = {
 """Plain integers, because combining flags creates a Flag, which costs more than the rest of a
 check."""
 
+_READ_ACTIONS: Final = frozenset(["s3:GetObject", "s3:GetObjectVersion", "s3:ListBucket"])
+_READ_ACTIONS_OF_LOCKS: Final = frozenset(["s3:GetObjectRetention", "s3:GetObjectLegalHold"])
+_WRITE_ACTIONS: Final = frozenset(["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"])
+
+
+def is_allowed(request: S3Request, action: str, key: bytes) -> bool:
+    """Return whether the requester may perform `action`, as AWS names it, on an object key."""
+    if action in _READ_ACTIONS or action in _READ_ACTIONS_OF_LOCKS:
+        needed = Permission.READ
+    elif action in _WRITE_ACTIONS or action == "s3:PutObjectRetention":
+        needed = Permission.WRITE
+    else:
+        needed = Permission.OWNER
+    return bool(request.bucket.permissions_of(request.verified.key.id) & needed)
+
 
 def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
     """Raise AccessDenied unless the request's key has the permission on the bucket."""
