@@ -63,11 +63,13 @@ from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.k2v.service import K2v
+from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
+from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.wire.features import Feature
@@ -215,9 +217,12 @@ async def _start_services(
     hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
     budget = MemoryBudget(config.block_ram_buffer_max)
     options = _store_options(config)
-    storage = Storage(tables, blocks, clock, entropy, budget, key.node, boot, hashing, options)
-    stop.push_async_callback(storage.wait_for_cleanups)
     directory = await CatalogCache.load(tables)
+    keyring = _start_keyring(stop, config, platform, directory, sync, features)
+    storage = Storage(
+        tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
+    )
+    stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
     background = _background(config, platform, storage, sync, state, layout)
     replicas = BucketFlush(sync, features)
@@ -259,6 +264,29 @@ async def _start_services(
         keys=AccessKeys(tables, directory, clock, entropy),
         k2v=k2v,
     )
+
+
+def _start_keyring(
+    stop: contextlib.AsyncExitStack,
+    config: Config,
+    platform: Platform,
+    directory: CatalogCache,
+    sync: AntiEntropy,
+    features: FeatureGate,
+) -> Keyring:
+    keyring = Keyring(
+        platform.files,
+        config.cluster_key_paths,
+        SharedSettings(sync.tables, directory),
+        sync.cluster,
+        sync.layout,
+        features,
+        platform.clock,
+        platform.entropy,
+    )
+    stop.push_async_callback(keyring.stop)
+    keyring.start()
+    return keyring
 
 
 def build_tables(

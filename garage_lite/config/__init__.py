@@ -56,6 +56,7 @@ from garage_lite.core.wire.address import Address, Peer, TcpAddress
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"
 """The configuration file that the wizard writes on an appliance."""
+CLUSTER_KEYS_NAME: Final = "cluster_keys"
 
 
 @dataclass(frozen=True)
@@ -143,6 +144,8 @@ class Config:
     """32 bytes. A server cannot start without it. The CLI reports it as missing only when it needs
     it."""
     metadata_snapshots_dir: str | None = None
+    cluster_key_file: str | None = None
+    """None means CLUSTER_KEYS_NAME in `metadata_dir`."""
     metadata_fsync: bool = True
     data_fsync: bool = True
     metadata_auto_snapshot_interval_ms: int | None = None
@@ -180,6 +183,12 @@ class Config:
     """The file that the configuration was read from. None for the built-in default."""
     warnings: tuple[str, ...] = ()
     """Warnings to log at startup."""
+
+    @property
+    def cluster_key_paths(self) -> tuple[str, ...]:
+        """The cluster key file, followed by the default one if that is a different file."""
+        default = f"{self.metadata_dir}/{CLUSTER_KEYS_NAME}"
+        return (default,) if self.cluster_key_file is None else (self.cluster_key_file, default)
 
 
 def find_config_file(flags: GlobalFlags) -> str | None:

@@ -21,7 +21,7 @@ program.
         BadContent          BadDigest IncompleteBody BodyTooLarge
       NodeError
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
-                            DiskFull NodeStopping ClockInsane TooBusy
+                            DiskFull NodeStopping ClockInsane TooBusy ClusterKeyUnavailable
         StorageFailed       DamagedRow BlockMissing BlockCorrupt
         StartupError        ConfigError DataDirError
     InvariantBroken
@@ -288,6 +288,10 @@ class ClockInsane(Unavailable):
 
 class TooBusy(Unavailable):
     """Too many ask for the same at once. Try again."""
+
+
+class ClusterKeyUnavailable(Unavailable):
+    """A cluster key is missing, or its file can't be used."""
 
 
 class RunsTwice(Unavailable):

@@ -125,6 +125,10 @@ ADMIN_TOKENS_MAX: Final = 10_000
 SHARED_SETTINGS_MAX: Final = 256
 """Maximum number of cluster settings that were ever set. Every node keeps all of them in memory."""
 SHARED_SETTING_BYTES_MAX: Final = 64 * KIB
+CLUSTER_KEYS_MAX: Final = 128
+"""Maximum number of cluster keys that were ever in use. Each takes one cluster setting."""
+CLUSTER_KEYS_HELD_MAX: Final = 1024
+"""Maximum number of keys in a node's key file, which may also hold unused ones."""
 
 # --- shares of the memory budget
 MEMORY_BYTES: Final = 128 * MIB

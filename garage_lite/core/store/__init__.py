@@ -9,6 +9,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     copy            CopyObject and UploadPartCopy
     catalog/        cache and transactions for the tables that every node stores
     objects/        put, read and delete object versions
+    keyring/        the cluster keys of SSE-S3
     listing/        ListObjects and ListObjectVersions
     multipart/      multipart uploads
     k2v/            the K2V key-value store

@@ -44,6 +44,7 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.system import SystemEntropy
 from tests.core.blocks_on_disk import lone_blocks, open_packed
+from tests.core.lone_keyring import lone_keyring
 from tests.core.tables_on_disk import lone_tables
 from tests.stored_blocks import Stored, stored_copies
 
@@ -157,6 +158,7 @@ class World:
             node,
             entropy.token(16),
             options=self.options,
+            keyring=await lone_keyring(self.directory, replica, self.tables, self.clock, node),
         )
         self.objects = Objects(self.storage)
         self.uploads = Uploads(self.storage)

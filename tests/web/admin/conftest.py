@@ -41,6 +41,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.service import AdminEndpoint, HttpPort, open_port
 from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.layout.build import GB, node
+from tests.core.lone_keyring import lone_keyring
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
@@ -102,7 +103,9 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     leases = BlockLeases()
     blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, leases)
-    storage = Storage(tables, blocks, disk.clock, entropy, MemoryBudget(16 * MIB), HERE, b"b" * 16)
+    keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)
+    budget = MemoryBudget(16 * MIB)
+    storage = Storage(tables, blocks, disk.clock, entropy, budget, HERE, b"b" * 16, keyring=keyring)
     directory = await CatalogCache.load(tables)
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None

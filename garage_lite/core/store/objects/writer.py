@@ -66,6 +66,7 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
+from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.core.store.objects.hashing import (
     LOOP_BYTES_MAX,
@@ -124,6 +125,7 @@ class Storage:
     pool: Executor | None = None
     """Executor for hashing and encryption. None uses the event loop's default executor."""
     options: StoreOptions = StoreOptions()
+    keyring: Keyring = field(kw_only=True)
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
 
     def now_ms(self) -> int:
