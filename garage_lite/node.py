@@ -260,6 +260,7 @@ async def _start_services(
             allow_punycode=config.allow_punycode,
             holds_items=k2v.holds_any,
             replicas=replicas,
+            features=features,
         ),
         keys=AccessKeys(tables, directory, clock, entropy),
         k2v=k2v,

@@ -9,15 +9,15 @@ program.
       CallerError
         NotFound            NoSuchBucket NoSuchKey KeyIsDeleted NoSuchVersion NoSuchUpload
                             NoSuchAccessKey NoSuchAdminToken
-        Forbidden           AccessDenied KeyExpired QuotaExceeded
+        Forbidden           AccessDenied (ObjectLocked) KeyExpired QuotaExceeded
         Conflict            BucketAlreadyExists BucketAlreadyOwned BucketNotEmpty
                             UploadsInProgress AliasTaken KeyAlreadyExists OperationAborted
-                            Fenced (GivenUp) VersioningChanged
+                            Fenced (GivenUp) VersioningChanged InvalidBucketState
         PreconditionFailed
         BadRequest          InvalidArgument InvalidName InvalidPart InvalidPartOrder
                             EntityTooSmall EntityTooLarge InvalidRange KeyTooLong InvalidToken
                             InvalidTag NotAllowedHere NotImplementedHere HeadersTooLarge
-                            UpdateRefused
+                            UpdateRefused InvalidRetentionPeriod
         BadContent          BadDigest IncompleteBody BodyTooLarge
       NodeError
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
@@ -103,6 +103,10 @@ class AccessDenied(Forbidden):
     """Access Denied."""
 
 
+class ObjectLocked(AccessDenied):
+    """Access Denied because the version is protected by Object Lock."""
+
+
 class KeyExpired(Forbidden):
     """This access key has expired."""
 
@@ -155,6 +159,10 @@ class VersioningChanged(Conflict):
     """The bucket's versioning was changed meanwhile. Try again."""
 
 
+class InvalidBucketState(Conflict):
+    """The request is not valid with the current state of the bucket."""
+
+
 class PreconditionFailed(CallerError):
     """At least one of the preconditions you specified did not hold."""
 
@@ -169,6 +177,10 @@ class BadRequest(CallerError):
 
 class InvalidArgument(BadRequest):
     """Invalid argument."""
+
+
+class InvalidRetentionPeriod(InvalidArgument):
+    """The default retention period is not valid."""
 
 
 class InvalidName(BadRequest):

@@ -16,4 +16,5 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     lifecycle      lifecycle rules and expiry times
     policy         public access granted by a bucket policy
     website        website configuration and request routing
+    object_lock/   retention, legal holds and a bucket's lock configuration
 """

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.codec import canonical
@@ -32,6 +33,11 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.object_lock.configuration import (
+    DefaultRetention,
+    is_lock_enabled,
+    with_lock,
+)
 from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
@@ -62,11 +68,12 @@ from garage_lite.core.store.catalog.bucket_rows import (
 )
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.store.catalog.transactions import write_edit
-from garage_lite.core.store.catalog.versioning import set_versioning
+from garage_lite.core.store.catalog.versioning import make_versioning_permanent, set_versioning
 from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.commit import read_counters
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.wire.features import Feature
 
 Setting = Literal["website", "cors", "lifecycle", "quotas", "tags", "policy", "acl"]
 HoldsItems = Callable[[BucketId, Sequence[Update]], Awaitable[bool]]
@@ -111,8 +118,10 @@ class Buckets:
         holds_items: HoldsItems,
         allow_punycode: bool = False,
         replicas: BucketFlush | None = None,
+        features: FeatureGate | None = None,
     ) -> None:
-        """`replicas` may be None only on a node that has no peers."""
+        """`replicas` and `features` may be None only on a node that has no peers."""
+        self._features = features
         self._replicas = replicas
         self._tables = tables
         self._clock = clock
@@ -120,7 +129,9 @@ class Buckets:
         self._holds_items = holds_items
         self._allow_punycode = allow_punycode
 
-    async def create_by_key(self, name: str, access_key_id: str) -> BucketId:
+    async def create_by_key(
+        self, name: str, access_key_id: str, *, object_lock: bool = False
+    ) -> BucketId:
         """Create a bucket for S3's CreateBucket, if the global name is free.
 
         The key gets all permissions. Of several concurrent creations of one name, exactly one
@@ -130,7 +141,7 @@ class Buckets:
         BucketAlreadyExists, or AccessDenied (the key may not create buckets).
         """
         check_bucket_name(name, allow_punycode=self._allow_punycode)
-        new = self._new_bucket()
+        new = self._new_bucket(object_lock)
 
         def edit(view: View, stamp: int) -> list[Update]:
             key = stored_key(view, access_key_id)
@@ -147,16 +158,21 @@ class Buckets:
         return new.id
 
     async def create(
-        self, *, global_alias: str | None = None, local_alias: LocalAlias | None = None
+        self,
+        *,
+        global_alias: str | None = None,
+        local_alias: LocalAlias | None = None,
+        object_lock: bool = False,
     ) -> BucketId:
         """Create a bucket for an operator, with or without aliases.
 
-        Raises InvalidName or BucketAlreadyExists.
+        With `object_lock`, the bucket has the lock from the start, which unlike `set_object_lock`
+        works while a node is down. Raises InvalidName, BucketAlreadyExists or NotAllowedHere.
         """
         for name in (global_alias, local_alias.name if local_alias else None):
             if name is not None:
                 check_bucket_name(name, allow_punycode=self._allow_punycode)
-        new = self._new_bucket()
+        new = self._new_bucket(object_lock)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, updates = new, []
@@ -179,9 +195,13 @@ class Buckets:
         await write_edit(self._tables, edit, new=local_alias is None)
         return new.id
 
-    def _new_bucket(self) -> Bucket:
+    def _new_bucket(self, object_lock: bool) -> Bucket:
         bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
-        return Bucket(bucket_id, self._clock.now_us() // 1000)
+        bucket = Bucket(bucket_id, self._clock.now_us() // 1000)
+        if not object_lock:
+            return bucket
+        self._require_lock_support()
+        return with_lock(bucket, None, 0)
 
     async def delete_by_key(self, name: str, access_key_id: str) -> None:
         """Remove this alias for S3's DeleteBucket, as Garage does.
@@ -375,6 +395,29 @@ class Buckets:
         does not take part.
         """
         await set_versioning(self._tables, self._replicas, bucket_id, state)
+
+    async def set_object_lock(self, bucket_id: BucketId, default: DefaultRetention | None) -> None:
+        """Enable Object Lock and versioning for good, and set or remove the default retention.
+
+        Existing versions are not changed. Raises NotAllowedHere if a node is too old or the
+        cluster is not in the consistent mode. Raises Unavailable, naming the node, if the lock is
+        not enabled yet and a replica does not take part.
+        """
+        self._require_lock_support()
+        await self._tables.settings.refresh()
+        if not is_lock_enabled(stored_bucket(self._tables.latest(), bucket_id)):
+            await make_versioning_permanent(self._tables, self._replicas, bucket_id)
+
+        def edit(view: View, stamp: int) -> list[Update]:
+            return [bucket_update(with_lock(stored_bucket(view, bucket_id), default, stamp))]
+
+        await write_edit(self._tables, edit)
+
+    def _require_lock_support(self) -> None:
+        if self._features is not None:
+            self._features.require_storable(Feature.OBJECT_LOCK)
+        if not self._tables.linearizable:
+            raise NotAllowedHere('Object Lock needs consistency_mode = "consistent".')
 
     # --- contents
 

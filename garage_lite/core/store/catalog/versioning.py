@@ -12,6 +12,9 @@ such a write must not remove anything that clients can see. Enabling therefore h
 
 The flush needs every replica, unless the bucket has no null version. A write that appears later
 then has nothing to remove, because it never removes a version that has an id.
+
+Object Lock makes versioning permanent by the same steps. Its flush always needs every replica,
+because an interrupted deletion by version id could remove any version that is locked later.
 """
 
 from __future__ import annotations
@@ -21,9 +24,10 @@ from dataclasses import replace
 from garage_lite.core.cluster.sync.flush import BucketFlush, Failures
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.crdt import Lww
-from garage_lite.core.errors import NotAllowedHere, Unavailable
+from garage_lite.core.errors import InvalidBucketState, NotAllowedHere, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import BucketState, Versioning
+from garage_lite.core.model.object_lock.configuration import PERMANENT_VERSIONING, is_permanent
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -49,11 +53,37 @@ async def set_versioning(
     before = known.merge(stored)
     if state is Versioning.OFF and before.value != Versioning.OFF:
         raise NotAllowedHere("Versioning can be suspended, not switched off.")
-    versioning = before.set(int(state), tables.next_timestamp())
+    if not is_permanent(before):
+        versioning = before.set(int(state), tables.next_timestamp())
+    elif state is Versioning.ENABLED:
+        versioning = before
+    else:
+        raise InvalidBucketState("Versioning can't be suspended in a bucket with Object Lock.")
     if state is not Versioning.ENABLED or replicas is None or tables.single_node:
         await _write(tables, bucket, versioning, [])
     elif is_enabling or known.value != state or before.value != state:
         await _enable(tables, replicas, bucket, versioning)
+
+
+async def make_versioning_permanent(
+    tables: TableCoordinator, replicas: BucketFlush | None, bucket: BucketId
+) -> None:
+    """Enable versioning for good. On return, every removal that does not check for locks has
+    taken effect or never will. Raises Unavailable, naming the node, if a replica is missing."""
+    versioning = PERMANENT_VERSIONING
+    if replicas is None or tables.single_node:
+        await _write(tables, bucket, versioning, [])
+        return
+    failures = await replicas.push(bucket, [bucket_update(stored_bucket(tables.durable(), bucket))])
+    if failures:
+        raise _lock_refusal("Object Lock cannot be enabled now", failures)
+    await _write(tables, bucket, versioning, [_state_update(enabling_row(bucket), versioning)])
+    failures = await replicas.flush(bucket, [_state_update(bucket_state_row(bucket), versioning)])
+    if failures:
+        raise _lock_refusal("Versioning is enabled for good, but Object Lock is not yet", failures)
+    await tables.write(
+        [_state_update(enabling_row(bucket), versioning.set(int(Versioning.OFF), 0))]
+    )
 
 
 async def _enable(
@@ -111,10 +141,22 @@ async def _has_null_version(tables: TableCoordinator, bucket: BucketId) -> bool:
     return False
 
 
-def _refusal(outcome: str, failures: Failures) -> Unavailable:
-    nodes = "; ".join(
+def _names(failures: Failures) -> str:
+    return "; ".join(
         f"node {node.hex()[:16]} ({reason})" for node, reason in sorted(failures.items())
     )
+
+
+def _lock_refusal(outcome: str, failures: Failures) -> Unavailable:
+    return Unavailable(
+        f"{outcome}: an interrupted deletion on {_names(failures)} could still remove a locked"
+        " version. Switch the node on or let it catch up, or remove it from the layout if it is"
+        " gone for good. Then enable Object Lock again."
+    )
+
+
+def _refusal(outcome: str, failures: Failures) -> Unavailable:
+    nodes = _names(failures)
     return Unavailable(
         f"{outcome}: an interrupted write on {nodes} could still replace an existing object."
         " Switch the node on or let it catch up, or remove it from the layout if it is gone for"
