@@ -68,6 +68,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.sse_s3 import new_bucket_documents
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.table.schema import Update
@@ -261,6 +262,9 @@ async def _start_services(
             holds_items=k2v.holds_any,
             replicas=replicas,
             features=features,
+            initial_documents=lambda: new_bucket_documents(
+                directory.setting, features.require_storable
+            ),
         ),
         keys=AccessKeys(tables, directory, clock, entropy),
         k2v=k2v,

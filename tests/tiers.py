@@ -86,6 +86,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
         "tests/cli/export/test_disks.py",
+        "tests/cli/export/test_encrypted.py",
         "tests/cli/export/test_running_node.py",
         "tests/core/store/listing/test_prefix_skip.py::test_pages_of_versions_are_those_of_all_rows",
         "tests/web/s3/test_small_disk.py",

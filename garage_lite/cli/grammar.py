@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
 
 _YES: Final = flag("--yes", "Really do it")
@@ -80,6 +81,7 @@ BUCKETS: Final = (
         value_option("--max-objects", "N", "A number, or none"),
         run="remote.bucket:set_quotas",
     ),
+    *ENCRYPTION,
     command(
         "bucket cleanup-incomplete-uploads",
         "Abort old multipart uploads",
@@ -599,6 +601,7 @@ _REPAIRS: Final = (
         flag("--offline", "Read the disks of the stopped node, and never call a node"),
         value_option("--metadata-dir", "DIR", "Read this metadata directory offline", kind="file"),
         Option(("--data-dir",), "Its data directory; may be repeated", "DIR", True, kind="file"),
+        value_option("--cluster-key-file", "FILE", "Its cluster keys, for SSE-S3", kind="file"),
         run="export.command:export",
     ),
 )

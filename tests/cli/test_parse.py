@@ -19,6 +19,7 @@ node id/connect/invite/invitations/revoke/join/reachable/admit/remove/limit
 recovery-kit create/restore
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
+bucket encryption
 bucket cleanup-incomplete-uploads/inspect-object
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env
 admin-token list/info/create/rename/set/delete/delete-expired

@@ -23,11 +23,13 @@ from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
+from garage_lite.config import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemClock
@@ -129,6 +131,7 @@ async def _open_source(
     """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
     values, name = context.values, context.values["bucket"]
     use_disks = values["offline"] or values["metadata_dir"] is not None or bool(values["data_dir"])
+    use_disks = use_disks or values["cluster_key_file"] is not None
     if use_disks and values["rpc_host"] is not None:
         raise CommandFailed("--rpc-host cannot be combined with options that read the disks")
     is_remote = context.flags.rpc_host is not None and not use_disks
@@ -155,7 +158,25 @@ async def _open_source(
     rows = await in_thread(ReadableRows, files, f"{metadata_dir}/metalog", SUFFIX_BYTES)
     stack.callback(rows.close)
     blocks = await in_thread(ReadOnlyBlocks, files, data_dirs, rows.get)
-    return await in_thread(OfflineSource, rows, blocks, name)
+    keys = await in_thread(_cluster_keys, context, metadata_dir)
+    offline = await in_thread(OfflineSource, rows, blocks, name, keys.keys)
+    if keys.problem:
+        offline.bucket.warnings.append(keys.problem)
+    return offline
+
+
+def _cluster_keys(context: Context, metadata_dir: str) -> KeyFile:
+    """Load the keys of the stopped node, and those of --cluster-key-file. This blocks."""
+    files, given = LocalFiles(), context.values["cluster_key_file"]
+    paths = [f"{metadata_dir}/{CLUSTER_KEYS_NAME}"]
+    if context.values["metadata_dir"] is None:
+        paths = list(context.config.cluster_key_paths)
+    if given is not None:
+        named = load_cluster_keys(files, [given])
+        if not named.keys.ids():
+            raise CommandFailed(named.problem or f"{given} does not exist or holds no cluster key")
+        paths.append(given)
+    return load_cluster_keys(files, paths)
 
 
 def _node_directories(context: Context) -> tuple[str, list[str]]:

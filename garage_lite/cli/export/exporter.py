@@ -210,7 +210,7 @@ class Exporter:
         """Write a version to its temporary file. Raises Unreadable."""
         encryption = entry.version.meta.encryption
         key = self._customer_keys.get(encryption.key_md5) if encryption else None
-        if encryption is not None and key is None:
+        if entry.version.meta.needs_customer_key and key is None:
             raise Unreadable("it is encrypted with SSE-C; pass its key with --sse-c-key-file")
         is_small = entry.version.size <= SMALL_BYTES_MAX
         async with self._small_reads if is_small else self._large_reads:

@@ -85,7 +85,7 @@ def object_record(entry: Entry) -> Record:
         "metadata": metadata,
         "tags": dict(from_attributes(version.attributes)),
         "checksum": _checksum(version),
-        "sseCustomerKeyMd5": encryption.key_md5 if encryption else None,
+        "sseCustomerKeyMd5": (encryption.key_md5 or None) if encryption else None,
     }
 
 

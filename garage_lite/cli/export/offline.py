@@ -1,6 +1,7 @@
 """The export source that reads the disks of a stopped node, which may be damaged.
 
-It writes nothing there, and needs neither the node's key nor the cluster's secret.
+It writes nothing there, and needs neither the node's key nor the cluster's secret. SSE-S3
+objects need the cluster key.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from garage_lite.core.block.pack_format import Location
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import ClusterKeyUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -31,7 +32,14 @@ from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.objects.sse_c import CustomerKey, SseCipher, cipher_for
+from garage_lite.core.store.keyring.keys import ClusterKeys, wrapping_id
+from garage_lite.core.store.objects.sse_c import (
+    ContentKey,
+    CustomerKey,
+    ObjectKey,
+    SseCipher,
+    cipher_for,
+)
 
 T = TypeVar("T")
 
@@ -44,10 +52,13 @@ _CLUSTER_WARNING: Final = (
 
 
 class OfflineSource:
-    def __init__(self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str) -> None:
+    def __init__(
+        self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str, keys: ClusterKeys
+    ) -> None:
         """Find a bucket by alias or id prefix. This blocks. Raises CommandFailed."""
         self._rows = rows
         self._blocks = blocks
+        self._cluster_keys = keys
         self._reading_rows = asyncio.Lock()
         bucket_id = _find_bucket(rows, name)
         self._prefix = rowkeys.in_bucket(Table.OBJECT, bucket_id)
@@ -150,12 +161,14 @@ class OfflineSource:
         return content if cipher is None else await in_thread(cipher.decrypt, content, offset)
 
     def _pieces(
-        self, version: ObjectVersion, key: CustomerKey | None
+        self, version: ObjectVersion, key: ContentKey | None
     ) -> Iterator[bytes | tuple[BlockHash, Location | None, SseCipher | None, int]]:
         """Yield a version's inline content, or the arguments of `_block` for each of its blocks."""
         if not version.size:
             return
         encryption = version.meta.encryption
+        if encryption is not None and encryption.wrapped_key is not None:
+            key = self._object_key(encryption.wrapped_key)
         if version.kind is VersionKind.INLINE:
             content = self._rows.get(rowkeys.inline_row(self.bucket.id, version.id))
             if not content:
@@ -175,6 +188,15 @@ class OfflineSource:
                     offset += block.size - overhead
             if offset != size:
                 raise StorageFailed("a part of its block list is lost")
+
+    def _object_key(self, wrapped: bytes) -> ObjectKey:
+        try:
+            return ObjectKey(self._cluster_keys.unwrap(wrapped))
+        except ClusterKeyUnavailable as error:
+            raise Unreadable(
+                f"it is encrypted with cluster key {wrapping_id(wrapped)}; pass the file that holds"
+                " this key with --cluster-key-file"
+            ) from error
 
     def _parts(self, version: ObjectVersion) -> Iterator[tuple[DataId, int]]:
         """Yield the data id and size of each part of a version that has blocks."""

@@ -41,6 +41,8 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     rows += [("",), ("Website access:", format_bool(bucket["websiteAccess"]))]
     rows += _website(bucket.get("websiteConfig") or {})
     rows += _quotas(bucket["quotas"])
+    if bucket.get("encryption"):
+        rows += [("",), ("Default encryption:", f"SSE-S3 ({bucket['encryption']})")]
     names = bucket["globalAliases"]
     if names:
         title = "Global alias:" if len(names) == 1 else "Global aliases:"
@@ -305,6 +307,33 @@ def _limit(text: str, kind: str) -> int | None:
     except ValueError as error:
         prefix = "Invalid size specified" if kind == "size" else "Invalid number"
         raise CommandFailed(f"{prefix}: {error}") from error
+
+
+async def encryption(context: Context, api: Api) -> None:
+    values = context.values
+    if values["enable"] and values["disable"]:
+        raise CommandFailed("--enable and --disable cannot be combined")
+    if (values["bucket"] is not None) == bool(values["new_buckets"]):
+        raise CommandFailed("name either a bucket or --new-buckets")
+    changes = values["enable"] or values["disable"]
+    wanted = {"enabled": bool(values["enable"])}
+    if values["new_buckets"]:
+        if changes:
+            await api.call("SetNewBucketEncryption", wanted)
+        enabled = (await api.call("GetNewBucketEncryption"))["enabled"]
+        print(f"Default encryption of new buckets: {'enabled' if enabled else 'disabled'}")
+    else:
+        bucket = await _find(api, values["bucket"])
+        if changes:
+            bucket = await api.call("SetBucketEncryption", {"bucketId": bucket["id"], **wanted})
+        print(f"Default encryption: {'enabled' if bucket.get('encryption') else 'disabled'}")
+    if changes:
+        print(f"Existing {'buckets' if values['new_buckets'] else 'objects'} are not changed.")
+    if values["enable"]:
+        print(
+            "Encrypted objects are lost if the cluster key is lost. After the first upload, save"
+            " the key with `garage-lite recovery-kit create` or in a backup."
+        )
 
 
 async def cleanup_uploads(context: Context, api: Api) -> None:

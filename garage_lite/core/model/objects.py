@@ -88,14 +88,24 @@ class Checksum:
 
 @dataclass(frozen=True, slots=True)
 class Encryption:
-    """The SSE-C parameters of a version. The customer's key itself is never stored."""
+    """The encryption parameters of a version. The key itself is never stored in the clear.
+
+    SSE-S3 uses the same three fields as SSE-C, with an empty `key_md5`. A node that knows only
+    SSE-C therefore replicates, lists and deletes such a version correctly, and refuses to read it,
+    because no customer's key matches.
+    """
 
     salt: bytes
-    """32 random bytes that are combined with the customer's key to derive the data key."""
+    """32 random bytes that are combined with the key to derive the data key."""
     verifier: bytes
-    """Keyed BLAKE3 hash used to verify the customer's key."""
+    """SSE-C: a keyed BLAKE3 hash that verifies the customer's key. SSE-S3: the wrapped key."""
     key_md5: str
-    """Base64 MD5 of the customer's key, returned to clients as S3 does."""
+    """Base64 MD5 of the customer's key, returned to clients as S3 does. Empty for SSE-S3."""
+
+    @property
+    def wrapped_key(self) -> bytes | None:
+        """The object key of SSE-S3, wrapped by the cluster key. None for SSE-C."""
+        return None if self.key_md5 else self.verifier
 
     def pack(self) -> list[Any]:
         return [self.salt, self.verifier, self.key_md5]
@@ -116,6 +126,11 @@ class ObjectMeta(NamedTuple):
     x-amz-meta-* and so on."""
     checksum: Checksum | None = None
     encryption: Encryption | None = None
+
+    @property
+    def needs_customer_key(self) -> bool:
+        """Whether the content is encrypted with SSE-C."""
+        return self.encryption is not None and self.encryption.wrapped_key is None
 
 
 _KINDS: Final = {int(kind): kind for kind in VersionKind}

@@ -119,9 +119,14 @@ class Buckets:
         allow_punycode: bool = False,
         replicas: BucketFlush | None = None,
         features: FeatureGate | None = None,
+        initial_documents: Callable[[], Mapping[str, Any]] = dict,
     ) -> None:
-        """`replicas` and `features` may be None only on a node that has no peers."""
+        """`replicas` and `features` may be None only on a node that has no peers.
+
+        `initial_documents` returns the `Bucket.documents` of a new bucket, or raises to refuse it.
+        """
         self._features = features
+        self._initial_documents = initial_documents
         self._replicas = replicas
         self._tables = tables
         self._clock = clock
@@ -198,6 +203,8 @@ class Buckets:
     def _new_bucket(self, object_lock: bool) -> Bucket:
         bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
         bucket = Bucket(bucket_id, self._clock.now_us() // 1000)
+        for name, document in self._initial_documents().items():
+            bucket = replace(bucket, documents=bucket.documents.set(name, canonical(document), 0))
         if not object_lock:
             return bucket
         self._require_lock_support()

@@ -60,6 +60,7 @@ from garage_lite.core.store.objects.requests import (
 )
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
+from garage_lite.core.store.objects.sse_s3 import is_encrypted_write
 from garage_lite.core.store.objects.writer import DataWriter, Storage
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded
@@ -92,6 +93,8 @@ class CopyRequest:
     guard: WriteCondition | None = None
     tags: Tags | None = None
     """None keeps the source's tags."""
+    sse_s3: bool = False
+    """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,8 +156,7 @@ class Copies:
         headers = _headers(request, source)
         kept = source.meta.checksum
         algorithm = request.checksum_algorithm or (kept.algorithm if kept else None)
-        encrypted = source.meta.encryption is not None or request.customer_key is not None
-        if encrypted or (kept.algorithm if kept else None) != algorithm:
+        if _is_encrypted(request, source) or (kept.algorithm if kept else None) != algorithm:
             return await self._copy_by_rewriting(request, source, headers, algorithm), source
         meta = ObjectMeta(headers, kept)
         if source.kind is VersionKind.INLINE:
@@ -183,7 +185,10 @@ class Copies:
             return await self._uploads.put_part(PartRequest(*where, body, request.customer_key))
 
         start, end = _range_of(request, source)
-        encrypted = source.meta.encryption is not None or request.customer_key is not None
+        target = await self._uploads.encryption_of(
+            request.bucket.id, request.key, request.upload_id
+        )
+        encrypted = source.meta.encryption is not None or target is not None
         if start < end and source.kind is not VersionKind.INLINE and not encrypted:
             return await put(SharedRange(self._storage, request.source.bucket, source, start, end))
         async with aclosing(await self._read(request.source, source, start, end)) as stream:
@@ -201,8 +206,7 @@ class Copies:
             request.headers is not None
             or bool(request.extra_headers)
             or request.source.version_id is not None
-            or request.customer_key is not None
-            or source.meta.encryption is not None
+            or _is_encrypted(request, source)
         )
         if same and not changes:
             raise NotAllowedHere(
@@ -244,6 +248,7 @@ class Copies:
                     request.customer_key,
                     request.guard,
                     _attributes(request, source),
+                    sse_s3=request.sse_s3,
                 )
             )
 
@@ -321,6 +326,13 @@ class Copies:
         await writer.share(page)
         if writer.size != source.size:
             raise Unavailable("the source of the copy changed; try again")
+
+
+def _is_encrypted(request: CopyRequest, source: ObjectVersion) -> bool:
+    """Return whether the source or the copy is encrypted."""
+    return source.meta.encryption is not None or is_encrypted_write(
+        request.bucket, request.customer_key, request.sse_s3
+    )
 
 
 def _range_of(request: CopyPartRequest, source: ObjectVersion) -> tuple[int, int]:

@@ -79,7 +79,7 @@ async def _read(objects: Objects, context: StoreContext, parameters: Any) -> Rpc
         return None
     customer_key = None
     match secret:
-        case [bytes() as raw, str() as md5] if version.meta.encryption is not None:
+        case [bytes() as raw, str() as md5] if version.meta.needs_customer_key:
             customer_key = CustomerKey.checked(raw, md5)
     content = _content(objects, bucket_id, version, customer_key)
     await anext(content)

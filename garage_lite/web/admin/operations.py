@@ -32,6 +32,7 @@ from garage_lite.web.admin.handlers import (
     tokens,
     workers,
 )
+from garage_lite.web.admin.handlers.encryption import defaults as encryption
 from garage_lite.web.admin.health import alerts, events, network, recovery_kits, reports
 from garage_lite.web.admin.health import network as health_network
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -151,6 +152,9 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "UpdateBucket": _post(buckets.update_bucket, ("id",), BodyForm.MEMBER),
     "DeleteBucket": _post(buckets.delete_bucket, ("id",), BodyForm.NONE),
     "CleanupIncompleteUploads": _post(buckets.cleanup_incomplete_uploads),
+    "SetBucketEncryption": _post(encryption.set_bucket_encryption),
+    "GetNewBucketEncryption": AdminOperation(encryption.get_new_bucket_encryption),
+    "SetNewBucketEncryption": _post(encryption.set_new_bucket_encryption),
     "InspectObject": AdminOperation(objects.inspect_object, query=("bucketId", "key")),
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
@@ -178,7 +182,13 @@ _CATALOG_OPERATIONS: Final = frozenset(
     name
     for name, one in OPERATIONS.items()
     if one.run.__module__
-    in {access_keys.__name__, buckets.__name__, objects.__name__, tokens.__name__}
+    in {
+        access_keys.__name__,
+        buckets.__name__,
+        encryption.__name__,
+        objects.__name__,
+        tokens.__name__,
+    }
 )
 """Operations on buckets, access keys and tokens, which may have been created on another node."""
 

@@ -34,6 +34,7 @@ from garage_lite.web.s3.handlers import (
     unconfigured,
     website,
 )
+from garage_lite.web.s3.handlers.encryption import bucket_default
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
@@ -56,6 +57,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "CreateMultipartUpload": multipart.create_multipart_upload,
     "DeleteBucket": buckets.delete_bucket,
     "DeleteBucketCors": cors.delete_bucket_cors,
+    "DeleteBucketEncryption": bucket_default.delete_bucket_encryption,
     "DeleteBucketLifecycle": lifecycle.delete_bucket_lifecycle,
     "DeleteBucketPolicy": policy.delete_bucket_policy,
     "DeleteBucketTagging": tagging.delete_bucket_tagging,
@@ -65,6 +67,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "DeleteObjects": put.delete_objects,
     "GetBucketAcl": buckets.get_bucket_acl,
     "GetBucketCors": cors.get_bucket_cors,
+    "GetBucketEncryption": bucket_default.get_bucket_encryption,
     "GetBucketLifecycleConfiguration": lifecycle.get_bucket_lifecycle,
     "GetBucketLocation": buckets.get_bucket_location,
     "GetBucketPolicy": policy.get_bucket_policy,
@@ -87,6 +90,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PostObject": post.post_object,
     "PutBucketAcl": buckets.put_acl,
     "PutBucketCors": cors.put_bucket_cors,
+    "PutBucketEncryption": bucket_default.put_bucket_encryption,
     "PutBucketLifecycleConfiguration": lifecycle.put_bucket_lifecycle,
     "PutBucketPolicy": policy.put_bucket_policy,
     "PutBucketTagging": tagging.put_bucket_tagging,

@@ -99,7 +99,7 @@ async def select_variant(
     codings = [c for c in accepted(request.accept_encoding) if len(c.suffix) <= room]
     found = await objects.heads(bucket, [request.key + coding.suffix for coding in codings])
     for version, coding in zip(found, codings, strict=True):
-        if version is not None and version.meta.encryption is None:
+        if version is not None and not version.meta.needs_customer_key:
             return version, coding
     return page, None
 

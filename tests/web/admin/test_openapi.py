@@ -240,6 +240,10 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
         assert await answers.do(name)
     await answers.do("GetKeyInfo", {"id": key, "showSecretKey": "true"})
     await answers.do("GetBucketInfo", {"search": "photos"})
+    for enabled in (True, False):
+        await answers.do("SetBucketEncryption", {"bucketId": bucket, "enabled": enabled})
+        await answers.do("SetNewBucketEncryption", {"enabled": enabled})
+        assert await answers.do("GetNewBucketEncryption") == {"enabled": enabled}
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})
     await put(lone, bucket, b"k", bytes(1 << 20))
     await answers.do("InspectObject", {"bucketId": bucket, "key": "k"})

@@ -54,10 +54,11 @@ from garage_lite.core.store.objects.requests import Body
 from garage_lite.core.store.objects.sse_c import (
     CustomerKey,
     SseCipher,
+    check_key,
     cipher_for,
     etag_of,
-    new_encryption,
 )
+from garage_lite.core.store.objects.sse_s3 import begin_encryption, content_key, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, bucket_exists
 from garage_lite.core.table.schema import Update
@@ -81,6 +82,8 @@ class CreateUploadRequest:
     """None selects S3's default for the algorithm."""
     attributes: LwwMap[Any] = LwwMap()
     """See `Upload.attributes`."""
+    sse_s3: bool = False
+    """See `PutRequest.sse_s3`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,15 +127,15 @@ def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> Chec
     return wanted
 
 
-def _part_cipher(
-    encryption: Encryption | None, key: CustomerKey | None, data: DataId
+async def _part_cipher(
+    storage: Storage, encryption: Encryption | None, key: CustomerKey | None, data: DataId
 ) -> SseCipher | None:
     """Like `cipher_for`, with S3's error messages for a part whose encryption does not match its
     upload."""
     try:
-        return cipher_for(encryption, key, data)
+        check_key(encryption, key)
     except NotAllowedHere as error:
-        if encryption is None:
+        if encryption is None or encryption.wrapped_key is not None:
             problem = (
                 "The multipart upload initiate did not request encryption. Please resend the "
                 "request without sending encryption parameters."
@@ -145,6 +148,7 @@ def _part_cipher(
         else:
             raise
         raise NotAllowedHere(problem) from error
+    return cipher_for(encryption, await content_key(storage, encryption, key), data)
 
 
 class Uploads:
@@ -164,8 +168,9 @@ class Uploads:
         """
         entropy = self._storage.entropy
         upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
-        key = request.customer_key
-        encryption = new_encryption(key, entropy) if key is not None else None
+        encryption = None
+        if is_encrypted_write(request.bucket, request.customer_key, request.sse_s3):
+            encryption, _ = await begin_encryption(self._storage, request.customer_key)
         upload = Upload(
             UploadState.OPEN,
             self._storage.now_ms(),
@@ -193,6 +198,16 @@ class Uploads:
             raise NoSuchUpload
         self._add_to_cache(row, upload)
         return upload
+
+    async def encryption_of(
+        self, bucket: BucketId, key: bytes, upload_id: VersionId
+    ) -> Encryption | None:
+        """Return an upload's encryption parameters, without a read if it was used recently.
+
+        Raises NoSuchUpload.
+        """
+        known = self._cache.get(upload_row(bucket, key, upload_id))
+        return (known or await self.find(bucket, key, upload_id)).meta.encryption
 
     def _add_to_cache(self, row: bytes, upload: Upload) -> None:
         if self._cache.get(row) is None:
@@ -238,13 +253,14 @@ class Uploads:
         bucket, upload_id = request.bucket.id, request.upload_id
         data = DataId(self._storage.entropy.token(VERSION_ID_BYTES))
         encryption = upload.meta.encryption
-        cipher = _part_cipher(encryption, request.customer_key, data)
+        cipher = await _part_cipher(self._storage, encryption, request.customer_key, data)
         algorithm = upload.checksum_algorithm
         body, checksum = request.body, None
         digests = {algorithm} if algorithm else set()
         wanted = digests if isinstance(body, SharedRange) else body.digests | digests
         async with self._storage.data_writer(bucket, data, wanted, cipher) as writer:
             if isinstance(body, SharedRange):
+                assert cipher is None, "shared blocks are not encrypted"
                 results = await body.fill(writer, digests)
                 await open_check
             else:

@@ -10,6 +10,7 @@ hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks
 checksums       MD5 and S3's additional checksums
 sse_c           encryption with customer-provided keys
+sse_s3          encryption with keys that the cluster keeps, and a bucket's default
 memory_budget   memory limit shared by all request and response bodies
 block_users     the objects and uploads that use a block
 """

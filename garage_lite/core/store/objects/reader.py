@@ -45,7 +45,8 @@ from garage_lite.core.model.rowkeys import (
     part_lists_prefix,
 )
 from garage_lite.core.store.objects.memory_budget import RECLAIM_AFTER_S, Reservation
-from garage_lite.core.store.objects.sse_c import CustomerKey, SseCipher, cipher_for
+from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey, SseCipher, cipher_for
+from garage_lite.core.store.objects.sse_s3 import content_key
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
@@ -411,7 +412,7 @@ class ObjectStream:
         version: ObjectVersion,
         start: int,
         end: int,
-        key: CustomerKey | None,
+        key: ContentKey | None,
     ) -> None:
         self._storage = storage
         self._encryption = version.meta.encryption
@@ -584,7 +585,9 @@ async def read_version(
         loaded = await _read_only_block(storage, bucket, version, block, start, end)
         if loaded is not None:
             return loaded
-    stream = ObjectStream(storage, bucket, version, start, end, key)
+    encryption = version.meta.encryption
+    secret = await content_key(storage, encryption, key) if encryption else None
+    stream = ObjectStream(storage, bucket, version, start, end, secret)
     if start < end:
         await stream.begin()
     else:
@@ -649,7 +652,8 @@ async def read_inline(
         raise Unavailable("the object just changed; try again")
     if key is None and version.meta.encryption is None:
         return content
-    cipher = cipher_for(version.meta.encryption, key, DataId(version.id))
+    secret = await content_key(storage, version.meta.encryption, key)
+    cipher = cipher_for(version.meta.encryption, secret, DataId(version.id))
     return content if cipher is None else cipher.decrypt(content, 0)
 
 

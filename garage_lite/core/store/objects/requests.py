@@ -156,3 +156,5 @@ class PutRequest(NamedTuple):
     """See `ObjectVersion.attributes`."""
     content: bytes | None = None
     """The complete content, if the caller has already read it from `body`."""
+    sse_s3: bool = False
+    """Whether to encrypt with SSE-S3 even if the bucket does not do so by default."""

@@ -42,15 +42,19 @@ from garage_lite.core.store.objects.reader import (
 )
 from garage_lite.core.store.objects.requests import Body, PutRequest, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_c import (
+    ContentKey,
     CustomerKey,
     SseCipher,
     check_key,
     etag_of,
-    new_encryption,
 )
+from garage_lite.core.store.objects.sse_s3 import begin_encryption, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
+
+_Secret = tuple[Encryption, ContentKey] | None
+"""The encryption parameters and the key of a new version, if it is encrypted."""
 
 
 class Objects:
@@ -71,6 +75,9 @@ class Objects:
         body = request.body
         if request.guard is not None or has_quotas(request.bucket):
             await self._check_early(request, body.size or 0)
+        secret = None
+        if is_encrypted_write(request.bucket, request.customer_key, request.sse_s3):
+            secret = await begin_encryption(self._storage, request.customer_key)
         if request.content is None:
             chunks, ended = await self._first_chunks(body)
         else:
@@ -79,13 +86,15 @@ class Objects:
             content = b"".join(chunks)
             digests = digests_of(content, body.digests)
             checksum = body.finish(len(content), digests)
-            return await self._put_inline(request, content, digests[MD5], checksum)
-        return await self._put_in_blocks(request, chunks)
+            return await self._put_inline(request, content, digests[MD5], checksum, secret)
+        return await self._put_in_blocks(request, chunks, secret)
 
-    async def _put_in_blocks(self, request: PutRequest, chunks: list[bytes]) -> ObjectVersion:
+    async def _put_in_blocks(
+        self, request: PutRequest, chunks: list[bytes], secret: _Secret
+    ) -> ObjectVersion:
         """Store the body as blocks. `chunks` is the part of the body that has already been read."""
         body = request.body
-        version_id, encryption, cipher = self._begin(request)
+        version_id, encryption, cipher = self._begin(secret)
         data = DataId(version_id)
         prefix = object_prefix(request.bucket.id, request.key)
         async with (
@@ -118,21 +127,22 @@ class Objects:
                 above=above,
             )
 
-    def _begin(self, request: PutRequest) -> tuple[VersionId, Encryption | None, SseCipher | None]:
+    def _begin(self, secret: _Secret) -> tuple[VersionId, Encryption | None, SseCipher | None]:
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
-        if request.customer_key is None:
+        if secret is None:
             return version_id, None, None
-        encryption = new_encryption(request.customer_key, self._storage.entropy)
-        return (
-            version_id,
-            encryption,
-            SseCipher(encryption, request.customer_key, DataId(version_id)),
-        )
+        encryption, key = secret
+        return version_id, encryption, SseCipher(encryption, key, DataId(version_id))
 
     def _put_inline(
-        self, request: PutRequest, content: bytes, md5: bytes, checksum: Checksum | None
+        self,
+        request: PutRequest,
+        content: bytes,
+        md5: bytes,
+        checksum: Checksum | None,
+        secret: _Secret,
     ) -> Awaitable[ObjectVersion]:
-        version_id, encryption, cipher = self._begin(request)
+        version_id, encryption, cipher = self._begin(secret)
         version = self._version(
             request, version_id, VersionKind.INLINE, len(content), md5, checksum, encryption
         )

@@ -15,6 +15,8 @@ before any block is read.
 As in AWS, the ETag is not the MD5, which would leak information about the content to someone
 without the key. It depends only on the content and the key, so uploading the same content again
 gives the same ETag.
+
+SSE-S3 (`sse_s3.py`) uses the same cipher, with an `ObjectKey` in place of the customer key.
 """
 
 from __future__ import annotations
@@ -68,6 +70,16 @@ class CustomerKey:
         return cls(key, md5.strip())
 
 
+@dataclass(frozen=True, slots=True)
+class ObjectKey:
+    """The unwrapped SSE-S3 key of one version or upload."""
+
+    key: bytes = field(repr=False)
+
+
+ContentKey = CustomerKey | ObjectKey
+
+
 def _verifier(key: CustomerKey, salt: bytes) -> bytes:
     return blake3(_VERIFIER_LABEL + salt, key=key.key).digest()
 
@@ -86,12 +98,12 @@ def etag_of(md5: bytes, key: CustomerKey | None) -> bytes:
 
 
 def check_key(encryption: Encryption | None, key: CustomerKey | None) -> None:
-    """Check that the request has the correct key for an encrypted version, and no key otherwise.
+    """Check that the request has the correct key for an SSE-C version, and no key otherwise.
 
     Raises NotAllowedHere, also for a wrong key. The caller is authorized to access the object, so
     this is a bad request, as in Garage.
     """
-    if encryption is None:
+    if encryption is None or encryption.wrapped_key is not None:
         if key is not None:
             raise NotAllowedHere("The encryption parameters are not applicable to this object.")
         return
@@ -111,7 +123,7 @@ class SseCipher:
 
     __slots__ = ("_data", "_key")
 
-    def __init__(self, encryption: Encryption, key: CustomerKey, data: DataId) -> None:
+    def __init__(self, encryption: Encryption, key: ContentKey, data: DataId) -> None:
         self._data = data
         self._key = blake3(_DATA_LABEL + encryption.salt + data, key=key.key).digest()
 
@@ -136,8 +148,15 @@ class SseCipher:
 
 
 def cipher_for(
-    encryption: Encryption | None, key: CustomerKey | None, data: DataId
+    encryption: Encryption | None, key: ContentKey | None, data: DataId
 ) -> SseCipher | None:
-    """Return the cipher for a data id, or None if its version is not encrypted. See `check_key`."""
-    check_key(encryption, key)
-    return SseCipher(encryption, key, data) if encryption and key else None
+    """Return the cipher for a data id, or None if its version is not encrypted.
+
+    `key` comes from `sse_s3.content_key`. Raises the errors of `check_key`.
+    """
+    if not isinstance(key, ObjectKey):
+        check_key(encryption, key)
+    if encryption is None:
+        return None
+    assert key is not None, "the object key was not unwrapped"
+    return SseCipher(encryption, key, data)

@@ -13,6 +13,7 @@ from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.policy import EVERYTHING, PUBLIC_READ, PolicyDocument
 from garage_lite.core.store.buckets import LocalAlias, Setting
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
+from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.web.admin.handlers.access_keys import (
     INFO_LIST_MAX,
     LIST_MAX,
@@ -227,6 +228,8 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
         shown["corsRules"] = cors_json(bucket.cors.value)
     if bucket.lifecycle.value is not None:
         shown["lifecycleRules"] = lifecycle_json(bucket.lifecycle.value)
+    if encrypts_by_default(bucket):
+        shown["encryption"] = ALGORITHM
     if bucket.versioning.value:
         shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
     public = _public_access(bucket)

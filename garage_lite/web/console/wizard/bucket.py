@@ -11,7 +11,7 @@ from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine
-from garage_lite.web.console.state.page import button, field, see_other
+from garage_lite.web.console.state.page import button, checkbox, field, see_other
 from garage_lite.web.console.state.wizard_state import WizardProgress
 from garage_lite.web.console.wizard.steps import step, step_page
 
@@ -40,7 +40,8 @@ async def show(
     ctx: RequestContext, progress: WizardProgress, machine: Machine
 ) -> web.StreamResponse:
     purpose = progress.drafts.get("purpose", "files")
-    return _page(ctx, purpose, progress.drafts.get("bucket", PURPOSES[purpose]))
+    name = progress.drafts.get("bucket", PURPOSES[purpose])
+    return _page(ctx, purpose, name, encrypt=await _encrypts_new_buckets(ctx))
 
 
 @step("bucket")
@@ -54,14 +55,21 @@ async def make(
     name = fields.get("bucket", "").strip().lower() or PURPOSES[purpose]
     if name == progress.drafts.get("bucket"):
         return see_other(progress.page())
+    encrypt = "encrypt" in fields
     try:
+        if encrypt != await _encrypts_new_buckets(ctx):
+            await call(ctx.node.admin, "SetNewBucketEncryption", {"enabled": encrypt})
         key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
         wrong = ctx.t("bucket.taken") if taken else error.message
-        return _page(ctx, purpose, name, wrong=wrong)
+        return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt)
     await progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
     return see_other(progress.page())
+
+
+async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
+    return bool((await call(ctx.node.admin, "GetNewBucketEncryption", None))["enabled"])
 
 
 async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, public: bool) -> str:
@@ -74,6 +82,9 @@ async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, pub
         await call(admin, "CreateBucket", {"globalAlias": name})
         await progress.save_drafts(made=name)
     bucket: dict[str, Any] = await call(admin, "GetBucketInfo", {"globalAlias": name})
+    encrypt = await _encrypts_new_buckets(ctx)
+    if encrypt != ("encryption" in bucket):  # the switch was changed before a retry
+        await call(admin, "SetBucketEncryption", {"bucketId": bucket["id"], "enabled": encrypt})
     if public:
         access = {"enabled": True, "indexDocument": "index.html"}
         body = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
@@ -85,7 +96,9 @@ async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, pub
     return str(key["accessKeyId"])
 
 
-def _page(ctx: RequestContext, chosen: str, name: str, wrong: str = "") -> web.Response:
+def _page(
+    ctx: RequestContext, chosen: str, name: str, wrong: str = "", *, encrypt: bool
+) -> web.Response:
     t = ctx.t
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
@@ -107,6 +120,8 @@ def _page(ctx: RequestContext, chosen: str, name: str, wrong: str = "") -> web.R
             hint=t("bucket.name_hint"),
             wrong=wrong,
         )
+        + f"<div>{checkbox('encrypt', t('bucket.encrypt'), checked=encrypt)}"
+        + f'<p class="hint">{escape(t("bucket.encrypt_hint"))}</p></div>'
         + f"{button(t('bucket.make'))}</form>"
         f'<form method="post" action="/setup/finish">{button(t("bucket.later"), "quiet")}</form>'
     )

@@ -9,6 +9,7 @@ listing       ListObjects, ListObjectsV2, ListObjectVersions
 tagging       object and bucket tags
 buckets       bucket creation, deletion, listing, versioning and ACLs
 cors          CORS configuration, preflight requests and response headers
+encryption    a bucket's default encryption
 lifecycle     lifecycle configuration and the expiration header
 policy        bucket policies and public access
 website       website configuration

@@ -25,6 +25,7 @@ from garage_lite.web.s3.protocol.headers import (
     parse_copy_range,
     read_condition,
     stored_headers,
+    wants_sse_s3,
     write_condition,
 )
 from garage_lite.web.s3.protocol.operations import RequiredPermission
@@ -38,7 +39,7 @@ _SOURCE = "x-amz-copy-source-"
 
 async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
     require_whole_object(request)
-    check_supported_headers(request.headers)
+    check_supported_headers(request.headers, new_object=True)
     headers = tags = None
     if _replaces(request, "metadata"):
         headers = stored_headers(request.headers)
@@ -53,6 +54,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         extra_headers=stored_headers({REDIRECT_LOCATION_HEADER: moved}) if moved else (),
         checksum_algorithm=checksum_algorithm(request),
         customer_key=customer_key(request.header),
+        sse_s3=wants_sse_s3(request.headers),
         guard=write_condition(request.header),
         tags=tags,
     )
@@ -62,8 +64,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
     response_headers += expiration_headers(context, request.bucket, request.key, version)
     if not version.null:
         response_headers.append(("x-amz-version-id", version.version_id))
-    if version.meta.encryption:
-        response_headers += encryption_headers(version.meta.encryption.key_md5)
+    response_headers += encryption_headers(version.meta.encryption)
     return xml_response(
         "CopyObjectResult",
         f"<LastModified>{iso_date(version.mtime_ms)}</LastModified>"
@@ -94,7 +95,6 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> HttpRespon
     check_supported_headers(request.headers)
     number = part_number(request)
     bounds = parse_copy_range(request.header("x-amz-copy-source-range"))
-    secret = customer_key(request.header)
     copy = CopyPartRequest(
         source=await _source(context, request),
         bucket=request.bucket,
@@ -103,7 +103,7 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> HttpRespon
         number=number,
         first=bounds[0] if bounds else None,
         last=bounds[1] - 1 if bounds else None,
-        customer_key=secret,
+        customer_key=customer_key(request.header),
     )
     with _source_errors(copy.source):
         source = await context.copies.source_of_part(copy)
@@ -118,8 +118,9 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> HttpRespon
         )
 
     headers = [("Content-Type", "application/xml"), *_source_headers(source)]
-    if secret:
-        headers += encryption_headers(secret.md5)
+    headers += encryption_headers(
+        await context.uploads.encryption_of(copy.bucket.id, copy.key, copy.upload_id)
+    )
     return HttpResponse(headers=headers, deferred_body=copied)
 
 

@@ -23,6 +23,7 @@ from garage_lite.web.s3.protocol.headers import (
     http_date,
     object_headers,
     read_condition,
+    refuse_encryption_header,
     requested_range,
 )
 from garage_lite.web.s3.protocol.request import S3Request
@@ -83,6 +84,7 @@ def _add_expiration_header(
 async def _find(
     context: S3Context, request: S3Request, secret: CustomerKey | None
 ) -> ObjectVersion:
+    refuse_encryption_header(request.headers)
     version_id = request.query.get("versionId") or None
     try:
         version = await context.objects.head(request.bucket.id, request.key, version_id)

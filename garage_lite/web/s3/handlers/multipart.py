@@ -32,6 +32,7 @@ from garage_lite.web.s3.protocol.headers import (
     encryption_headers,
     iso_date,
     stored_headers,
+    wants_sse_s3,
     write_condition,
 )
 from garage_lite.web.s3.protocol.request import S3Request
@@ -49,7 +50,7 @@ from garage_lite.web.s3.protocol.xml import Element, escape, name_text
 
 
 async def create_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
-    check_supported_headers(request.headers)
+    check_supported_headers(request.headers, new_object=True)
     algorithm, kind = _checksum_choice(request)
     upload_id, upload = await context.uploads.create(
         CreateUploadRequest(
@@ -58,6 +59,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             initiator=request.access_key.id,
             headers=stored_headers(request.headers),
             customer_key=customer_key(request.header),
+            sse_s3=wants_sse_s3(request.headers),
             checksum_algorithm=algorithm,
             checksum_type=kind,
             attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
@@ -69,8 +71,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             ("x-amz-checksum-algorithm", upload.checksum_algorithm),
             ("x-amz-checksum-type", upload.checksum_type.name),
         ]
-    if upload.meta.encryption:
-        headers += encryption_headers(upload.meta.encryption.key_md5)
+    headers += encryption_headers(upload.meta.encryption)
     return xml_response(
         "InitiateMultipartUploadResult",
         f"<Bucket>{escape(request.bucket_name or '')}</Bucket>"
@@ -131,11 +132,12 @@ async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
     require_length(request)
     number = part_number(request)
     secret = customer_key(request.header)
+    upload_id = upload_id_from(request.query["uploadId"])
     part = await context.uploads.put_part(
         PartRequest(
             bucket=request.bucket,
             key=request.key,
-            upload_id=upload_id_from(request.query["uploadId"]),
+            upload_id=upload_id,
             number=number,
             body=request.body,
             customer_key=secret,
@@ -145,8 +147,9 @@ async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
     if part.checksum and request.body.declared.algorithm:
         # Omit the checksum type, which AWS reports only for whole objects.
         headers += checksum_headers(part.checksum, 0)[:1]
-    if secret:
-        headers += encryption_headers(secret.md5)
+    headers += encryption_headers(
+        await context.uploads.encryption_of(request.bucket.id, request.key, upload_id)
+    )
     return HttpResponse(headers=headers)
 
 
@@ -176,6 +179,7 @@ async def complete_multipart_upload(context: S3Context, request: S3Request) -> H
         headers.append(("x-amz-version-id", result.version_id))
     if result.version is not None:
         headers += expiration_headers(context, request.bucket, request.key, result.version)
+        headers += encryption_headers(result.version.meta.encryption)
     location = object_location(context.settings, request)
     return xml_response(
         "CompleteMultipartUploadResult",

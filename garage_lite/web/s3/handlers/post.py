@@ -31,6 +31,7 @@ from garage_lite.web.s3.protocol.headers import (
     check_supported_headers,
     customer_key,
     stored_headers,
+    wants_sse_s3,
     write_condition,
 )
 from garage_lite.web.s3.protocol.operations import Scope, find_operation
@@ -163,7 +164,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
         )
     policy.check(named | {"key": request.key.decode()}, context.clock.now_us() / 1_000_000)
     headers = form.headers
-    check_supported_headers(headers)
+    check_supported_headers(headers, new_object=True)
     declared = parse_declared_body(headers, UNSIGNED_PAYLOAD)
     tags = form.tags
     version = await context.objects.put(
@@ -173,6 +174,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             body=FileBody(form.reader, declared, policy),
             headers=stored_headers(headers),
             customer_key=customer_key(headers.get),
+            sse_s3=wants_sse_s3(headers),
             guard=write_condition(headers.get),
             attributes=initial_attributes(tags),
         )

@@ -21,6 +21,7 @@ from garage_lite.web.s3.protocol.headers import (
     customer_key,
     encryption_headers,
     stored_headers,
+    wants_sse_s3,
     write_condition,
 )
 from garage_lite.web.s3.protocol.request import S3Request
@@ -65,13 +66,14 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
         body, stored = request.body, stored_headers(request.headers)
         put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
     else:
-        check_supported_headers(request.headers)
+        check_supported_headers(request.headers, new_object=True)
         put = PutRequest(
             bucket=request.bucket,
             key=request.key,
             body=request.body,
             headers=stored_headers(request.headers),
             customer_key=customer_key(request.header),
+            sse_s3=wants_sse_s3(request.headers),
             guard=write_condition(request.header),
             attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
         )
@@ -87,7 +89,7 @@ def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
     if not version.null:
         headers.append(("x-amz-version-id", version.version_id))
     if version.meta.encryption:
-        headers += encryption_headers(version.meta.encryption.key_md5)
+        headers += encryption_headers(version.meta.encryption)
     if version.meta.checksum:
         headers += checksum_headers(version.meta.checksum, 0)
     return headers

@@ -22,10 +22,6 @@ _NO_LOCK: Final = ("InvalidRequest", "Bucket is missing Object Lock Configuratio
 
 ERRORS: Final = {
     "GetBucketAnalyticsConfiguration": _NO_CONFIGURATION,
-    "GetBucketEncryption": (
-        "ServerSideEncryptionConfigurationNotFoundError",
-        "The server side encryption configuration was not found",
-    ),
     "GetBucketIntelligentTieringConfiguration": _NO_CONFIGURATION,
     "GetBucketInventoryConfiguration": _NO_CONFIGURATION,
     "GetBucketMetricsConfiguration": _NO_CONFIGURATION,

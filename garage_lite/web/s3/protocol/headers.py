@@ -1,8 +1,8 @@
 """Parsing and formatting of S3 headers: stored headers, ranges, conditions and dates. No I/O.
 
 Request headers are passed as in `S3Request.headers`, by lower-case name. A header that requests an
-unsupported guarantee is an error and is never ignored. That applies to object lock, server-side
-encryption, storage classes other than STANDARD, and grants.
+unsupported guarantee is an error and is never ignored. That applies to object lock, SSE-KMS,
+storage classes other than STANDARD, and grants.
 """
 
 from __future__ import annotations
@@ -22,12 +22,14 @@ from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
     Checksum,
     ChecksumType,
+    Encryption,
     ObjectVersion,
 )
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition, etag_matches
 from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.store.objects.sse_s3 import ALGORITHM
 from garage_lite.web.s3.protocol.errors import S3Error
 
 Header = Callable[[str], str | None]
@@ -78,12 +80,13 @@ CANNED_ACLS: Final = frozenset(
     ]
 )
 _SSE_HEADER: Final = "x-amz-server-side-encryption"
+KMS_ALGORITHMS: Final = frozenset(["aws:kms", "aws:kms:dsse"])
+_KMS_KEY_HEADER: Final = "x-amz-server-side-encryption-aws-kms-key-id"
 _SSE_C_HEADER: Final = "x-amz-server-side-encryption-customer-algorithm"
 _UNSUPPORTED_PREFIXES: Final = ("x-amz-object-lock-", "x-amz-grant-")
 _UNSUPPORTED: Final = frozenset(
     [
-        "x-amz-server-side-encryption",
-        "x-amz-server-side-encryption-aws-kms-key-id",
+        _KMS_KEY_HEADER,
         "x-amz-server-side-encryption-context",
         "x-amz-server-side-encryption-bucket-key-enabled",
         "x-amz-bucket-object-lock-enabled",
@@ -105,19 +108,14 @@ _DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _MONTHS: Final = ("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec").split()  # noqa: SIM905
 
 
-def check_supported_headers(headers: Mapping[str, str]) -> None:
+def check_supported_headers(headers: Mapping[str, str], *, new_object: bool = False) -> None:
     """Reject headers that request unsupported features.
 
+    `new_object` means that the operation chooses the encryption of an object. See `wants_sse_s3`.
     Raises NotImplemented, InvalidStorageClass or InvalidArgument.
     """
-    if _SSE_HEADER in headers and _SSE_C_HEADER in headers:
-        raise S3Error(
-            "InvalidArgument",
-            "Server Side Encryption with Customer provided key is incompatible with the"
-            " encryption method specified",
-            ("ArgumentName", _SSE_HEADER),
-            ("ArgumentValue", headers[_SSE_HEADER]),
-        )
+    if wants_sse_s3(headers) and not new_object:
+        refuse_encryption_header(headers)
     for name, value in headers.items():
         if name[:6] != "x-amz-":
             continue
@@ -133,6 +131,50 @@ def check_supported_headers(headers: Mapping[str, str]) -> None:
             raise S3Error("InvalidStorageClass", "The storage class you specified is not valid.")
         if name == "x-amz-acl" and value not in CANNED_ACLS:
             raise S3Error("InvalidArgument", "The canned ACL is not known.")
+
+
+def wants_sse_s3(headers: Mapping[str, str]) -> bool:
+    """Return whether a request asks for SSE-S3.
+
+    Raises NotImplemented for SSE-KMS, and InvalidArgument for an unknown or contradictory choice.
+    """
+    method = headers.get(_SSE_HEADER)
+    if method is None:
+        return False
+    if _SSE_C_HEADER in headers:
+        problem = (
+            "Server Side Encryption with Customer provided key is incompatible with the"
+            " encryption method specified"
+        )
+    elif method in KMS_ALGORITHMS:
+        raise kms_not_implemented(("Header", _SSE_HEADER))
+    elif method != ALGORITHM:
+        problem = "The encryption method specified is not supported. The valid value is AES256."
+    elif _KMS_KEY_HEADER in headers:
+        problem = "A KMS key cannot be specified with the encryption method AES256."
+    else:
+        return True
+    raise _invalid_encryption_header(problem, method)
+
+
+def refuse_encryption_header(headers: Mapping[str, str]) -> None:
+    """Raise InvalidArgument if a request that creates no object names an encryption method."""
+    if _SSE_HEADER in headers:
+        problem = f"The header {_SSE_HEADER} is not supported for this operation."
+        raise _invalid_encryption_header(problem, headers[_SSE_HEADER])
+
+
+def _invalid_encryption_header(problem: str, value: str) -> S3Error:
+    shown = value.encode("utf-8", "replace").decode()
+    return S3Error(
+        "InvalidArgument", problem, ("ArgumentName", _SSE_HEADER), ("ArgumentValue", shown)
+    )
+
+
+def kms_not_implemented(*details: tuple[str, str]) -> S3Error:
+    return S3Error(
+        "NotImplemented", "SSE-KMS is not implemented. Use AES256 (SSE-S3) or SSE-C.", *details
+    )
 
 
 def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
@@ -204,7 +246,7 @@ def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str,
     if not version.null:
         headers.append(("x-amz-version-id", version.version_id))
     if version.meta.encryption:
-        headers += encryption_headers(version.meta.encryption.key_md5)
+        headers += encryption_headers(version.meta.encryption)
     if version.attributes.entries and (tags := from_attributes(version.attributes)):
         headers.append(("x-amz-tagging-count", str(len(tags))))
     if checksum and version.meta.checksum:
@@ -212,10 +254,14 @@ def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str,
     return headers
 
 
-def encryption_headers(key_md5: str) -> list[tuple[str, str]]:
+def encryption_headers(encryption: Encryption | None) -> list[tuple[str, str]]:
+    if encryption is None:
+        return []
+    if encryption.wrapped_key is not None:
+        return [(_SSE_HEADER, ALGORITHM)]
     return [
         ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-        ("x-amz-server-side-encryption-customer-key-MD5", key_md5),
+        ("x-amz-server-side-encryption-customer-key-MD5", encryption.key_md5),
     ]
 
 

@@ -40,7 +40,7 @@ async def put_part(w: S3World, upload: str, number: int, content: bytes) -> str:
 @pytest.mark.parametrize(
     "asked",
     [
-        {"x-amz-server-side-encryption": "AES256"},
+        {"x-amz-server-side-encryption": "aws:kms"},
         {"x-amz-object-lock-mode": "GOVERNANCE"},
         {"x-amz-storage-class": "GLACIER"},
     ],

@@ -260,7 +260,7 @@ async def test_checksums_are_verified_and_returned(w: S3World) -> None:
 
 async def test_promises_are_refused_and_nothing_is_stored(w: S3World) -> None:
     for headers, code in (
-        ({"x-amz-server-side-encryption": "AES256"}, "NotImplemented"),
+        ({"x-amz-server-side-encryption": "aws:kms"}, "NotImplemented"),
         ({"x-amz-storage-class": "GLACIER"}, "InvalidStorageClass"),
     ):
         refused = await w.call("PUT", "/bucket/k", body=b"x", headers=headers)

@@ -83,7 +83,7 @@ def test_copy_ranges_must_be_exact() -> None:
     [
         ({"x-amz-object-lock-mode": "GOVERNANCE"}, "NotImplemented"),
         ({"X-Amz-Object-Lock-Legal-Hold": "ON"}, "NotImplemented"),
-        ({"x-amz-server-side-encryption": "AES256"}, "NotImplemented"),
+        ({"x-amz-server-side-encryption": "AES256"}, "InvalidArgument"),
         ({"x-amz-server-side-encryption": "aws:kms"}, "NotImplemented"),
         ({"x-amz-grant-read": "id=1"}, "NotImplemented"),
         ({"x-amz-storage-class": "GLACIER"}, "InvalidStorageClass"),

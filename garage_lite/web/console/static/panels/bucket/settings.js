@@ -3,10 +3,11 @@ import { html } from "../../view.js";
 import { Aliases } from "./aliases.js";
 import { Cors } from "./cors.js";
 import { DeleteBucket } from "./delete-bucket.js";
+import { Encryption } from "./encryption.js";
 import { Lifecycle } from "./lifecycle.js";
 import { Quotas } from "./quotas.js";
 
-const CARDS = [Aliases, Quotas, Lifecycle, Cors, DeleteBucket];
+const CARDS = [Aliases, Quotas, Encryption, Lifecycle, Cors, DeleteBucket];
 
 export const Tab = ({ bucket, reload }) => html`
   <div class="stack narrow">${CARDS.map((Card) => html`<${Card} key=${Card.name} bucket=${bucket} reload=${reload} />`)}</div>`;

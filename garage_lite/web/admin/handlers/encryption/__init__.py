@@ -1,0 +1,4 @@
+"""The operations that configure server-side encryption.
+
+defaults   the default encryption of one bucket and of new buckets
+"""
