@@ -43,6 +43,22 @@ BUCKETS: Final = (
     ),
     command("bucket delete", "Delete an empty bucket", _YES, _BUCKET, run="remote.bucket:delete"),
     command(
+        "bucket restore",
+        "Restore a versioned bucket to its state at an earlier time",
+        _BUCKET,
+        Option(("--to",), 'For example "2026-01-31 18:30" or "2 hours ago"', "TIME", required=True),
+        value_option("--prefix", "PREFIX", "Only the keys that start with this"),
+        flag("--yes", "Restore; without this, only show a preview"),
+        run="remote.bucket_restore:restore",
+    ),
+    command(
+        "bucket restore-status",
+        "Follow the latest restore of a bucket and show its report",
+        _BUCKET,
+        flag("--cancel", "Stop the running restore and previews"),
+        run="remote.bucket_restore:status",
+    ),
+    command(
         "bucket alias",
         "Give a bucket another name",
         _BUCKET,

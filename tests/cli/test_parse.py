@@ -20,7 +20,7 @@ recovery-kit create/restore
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption
-bucket cleanup-incomplete-uploads/inspect-object
+bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set

@@ -31,6 +31,7 @@ ELSEWHERE = {
         "tests/backup, with two machines",
     ),
     "export": "tests/cli/export",
+    **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     "meta compact": "test_cluster_output.py",
     "appliance": "tests/e2e, in a browser",
     "caretaker": "tests/privileged/test_command.py, started as systemd does",

@@ -9,5 +9,6 @@ commands.
     connect     connects to a node
     terminal    colours and escaping of control characters
     tables      formatting of tables, dates and sizes
+    times       parses times as people type them
     progress    a progress line for long-running commands
 """

@@ -7,6 +7,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     password_hash   Argon2id hashing within the memory budget
     settings        cluster-wide settings
     copy            CopyObject and UploadPartCopy
+    restore_plan    what a restore to an earlier time does to each key
     catalog/        cache and transactions for the tables that every node stores
     objects/        put, read and delete object versions
     keyring/        the cluster keys of SSE-S3

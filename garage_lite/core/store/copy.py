@@ -95,6 +95,8 @@ class CopyRequest:
     """None keeps the source's tags."""
     sse_s3: bool = False
     """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
+    any_size: bool = False
+    """Lifts S3's limit on the size of the source."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +151,7 @@ class Copies:
         SSE-C key, source too large, or nothing would change), and the errors of `Objects.put`.
         """
         source = await self._source(request.source)
-        if source.size > PUT_BYTES_MAX:
+        if source.size > PUT_BYTES_MAX and not request.any_size:
             raise NotAllowedHere(_TOO_LARGE)
         self._check_changes(request, source)
         await self._check_early(request)
@@ -380,6 +382,15 @@ async def _blocks_of(
     runs = [(DataId(version.id), version.size)]
     if version.kind is VersionKind.MULTIPART:
         runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
-    async for blocks in map_bounded(listed, [(data, size) for data, size in runs if size]):
+    runs = [(data, size) for data, size in runs if size]
+    if version.size > PUT_BYTES_MAX:  # Its block lists may not fit in memory.
+        try:
+            for data, size in runs:
+                async for span in data_spans(storage, bucket, data, 0, 0, size):
+                    yield span.block
+        except RowsGone as error:
+            raise Unavailable("the source of the copy changed; try again") from error
+        return
+    async for blocks in map_bounded(listed, runs):
         for block in blocks:
             yield block

@@ -5,6 +5,7 @@
     lifecycle        daily run of the bucket lifecycle rules
     lifecycle_scan   expiration of one bucket's versions and uploads
     snapshots        periodic metadata snapshots
+    bucket_restore   restores a bucket to an earlier time
     format_upgrade   moves the store to the current data format once an update is final
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers and repairs

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.web.admin import bucket_restore
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.handlers import (
     access_keys,
@@ -156,6 +157,9 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "GetNewBucketEncryption": AdminOperation(encryption.get_new_bucket_encryption),
     "SetNewBucketEncryption": _post(encryption.set_new_bucket_encryption),
     "InspectObject": AdminOperation(objects.inspect_object, query=("bucketId", "key")),
+    "RestoreBucket": _post(bucket_restore.restore_bucket),
+    "ListBucketRestores": AdminOperation(bucket_restore.list_restores, query=("bucketId",)),
+    "CancelBucketRestore": _post(bucket_restore.cancel_restore),
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
     "AddBucketAlias": _post(buckets.add_alias),

@@ -27,11 +27,14 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.workers.bucket_restore import BucketRestores, RestoreServices
 from garage_lite.core.workers.registry import Workers
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
@@ -122,6 +125,9 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         scrub=False,
         minute_of_day=lambda now_us: 0,
     )
+    objects = Objects(storage)
+    copies = Copies(storage, objects, Uploads(storage))
+    restoring = RestoreServices(directory, Listing(tables), objects, copies, disk.clock)
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
@@ -135,6 +141,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         background=background,
+        restores=BucketRestores(restoring, background.runner, entropy),
         cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
             AdminTokens(tables, directory, PasswordHasher(storage.budget), disk.clock, entropy),

@@ -167,6 +167,8 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
     without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
+    # see test_bucket_restore.py
+    without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}
 
 

@@ -6,8 +6,9 @@ import { DeleteBucket } from "./delete-bucket.js";
 import { Encryption } from "./encryption.js";
 import { Lifecycle } from "./lifecycle.js";
 import { Quotas } from "./quotas.js";
+import { Restore } from "./restore.js";
 
-const CARDS = [Aliases, Quotas, Encryption, Lifecycle, Cors, DeleteBucket];
+const CARDS = [Aliases, Quotas, Encryption, Lifecycle, Cors, Restore, DeleteBucket];
 
 export const Tab = ({ bucket, reload }) => html`
   <div class="stack narrow">${CARDS.map((Card) => html`<${Card} key=${Card.name} bucket=${bucket} reload=${reload} />`)}</div>`;

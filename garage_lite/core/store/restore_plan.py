@@ -1,0 +1,145 @@
+"""Decides what a restore of a bucket to an earlier time does to each key. Pure.
+
+The state of a key at a time is its newest version that was last modified at or before that time.
+Only versions that still exist are known, so a removed version is as if it had never been written.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum
+from typing import Final, NamedTuple
+
+from garage_lite.core.errors import InvalidArgument, NotAllowedHere
+from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.tags import from_attributes
+from garage_lite.core.store.listing.pages import VersionEntry
+
+RESTORED_FROM: Final = "restored-from"
+"""An attribute of a restored version whose ETag differs from its source's: the source's
+timestamp."""
+
+
+class RestorePoint(NamedTuple):
+    """The keys to restore, and the time to restore them to."""
+
+    prefix: bytes
+    to_ms: int
+
+
+class KeyHistory(NamedTuple):
+    current: VersionEntry
+    then: VersionEntry | None
+    """The version that was current at the time, or None if the key had none."""
+
+
+class RestoreAction(Enum):
+    KEEP = "keep"
+    COPY = "copy"
+    """Copy the earlier version, unless the current one `is_equivalent` to it."""
+    DELETE = "delete"
+    """Add a delete marker."""
+
+
+class RestoreWarning(NamedTuple):
+    code: str
+    message: str
+
+
+class HistoryReader:
+    """Reduces a listing of versions to one `KeyHistory` for each key, in constant memory."""
+
+    def __init__(self, to_ms: int) -> None:
+        self._to_ms = to_ms
+        self._key: bytes | None = None
+        self._pending: VersionEntry | None = None
+
+    @property
+    def is_within_key(self) -> bool:
+        """Whether the older versions of the last key are still needed."""
+        return self._pending is not None
+
+    def feed(self, entries: Iterable[VersionEntry], *, is_last: bool) -> list[KeyHistory]:
+        """Consume the next page, and return the keys that it decides."""
+        decided = []
+        for entry in entries:
+            if entry.key != self._key:
+                if self._pending is not None:
+                    decided.append(KeyHistory(self._pending, None))
+                self._key, self._pending = entry.key, entry
+            if self._pending is not None and entry.mtime_ms <= self._to_ms:
+                decided.append(KeyHistory(self._pending, entry))
+                self._pending = None
+        if is_last and self._pending is not None:
+            decided.append(KeyHistory(self._pending, None))
+            self._pending = None
+        return decided
+
+
+def action_for(history: KeyHistory) -> RestoreAction:
+    current, then = history
+    if then is None or then.is_marker:
+        return RestoreAction.KEEP if current.is_marker else RestoreAction.DELETE
+    return RestoreAction.KEEP if then == current else RestoreAction.COPY
+
+
+def is_equivalent(current: ObjectVersion, then: ObjectVersion) -> bool:
+    """Return whether `current` has the content, headers and tags of `then`, and is encrypted if
+    that is."""
+    same_content = (current.size, current.etag_text) == (then.size, then.etag_text) or (
+        current.attributes.get(RESTORED_FROM) == then.timestamp.text
+    )
+    return (
+        same_content
+        and (current.meta.encryption is not None or then.meta.encryption is None)
+        and sorted(current.meta.headers) == sorted(then.meta.headers)
+        and from_attributes(current.attributes) == from_attributes(then.attributes)
+    )
+
+
+def check_versioning(bucket: Bucket) -> None:
+    """Raise NotAllowedHere unless writes to the bucket keep the versions that they replace."""
+    if bucket.versioning.value == Versioning.OFF:
+        raise NotAllowedHere(
+            "Versioning is off for this bucket, so it has no earlier versions to restore."
+        )
+    if bucket.versioning.value == Versioning.SUSPENDED:
+        raise NotAllowedHere(
+            "Versioning is suspended for this bucket, so a restore would overwrite current objects"
+            " permanently. Enable versioning first."
+        )
+
+
+def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
+    """Raise InvalidArgument if the bucket had no state at that point."""
+    if len(point.prefix) > KEY_BYTES_MAX:
+        raise InvalidArgument(f"A prefix has at most {KEY_BYTES_MAX} bytes.")
+    if point.to_ms > now_ms:
+        raise InvalidArgument("That time is in the future by this node's clock.")
+    if point.to_ms < bucket.created_ms:
+        raise InvalidArgument("The bucket did not exist yet at that time.")
+
+
+def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[RestoreWarning]:
+    """Return the reasons why versions that were current at that point may be gone."""
+    found = []
+    for rule in (bucket.lifecycle.value or {}).get("rules", ()):
+        prefix, days = rule.get("prefix", "").encode(), rule.get("noncurrent_days")
+        overlaps = prefix.startswith(point.prefix) or point.prefix.startswith(prefix)
+        if rule["enabled"] and overlaps and days and point.to_ms + days * DAY_MS <= now_ms:
+            message = (
+                f"The lifecycle rule {rule['id']!r} removes versions {days} day(s) after they were"
+                " replaced, so versions from that time may be gone."
+            )
+            found.append(RestoreWarning("lifecycle", message))
+            break
+    if bucket.versioning.timestamp_us // 1000 > point.to_ms:
+        message = (
+            "Versioning was last set after that time. If it was not enabled throughout, objects"
+            " that were overwritten or deleted in the meantime may be gone."
+        )
+        found.append(RestoreWarning("versioning", message))
+    return found

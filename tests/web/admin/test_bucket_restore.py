@@ -1,0 +1,207 @@
+"""Tests for restoring a bucket to an earlier time through the Admin API."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+import pytest
+
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
+from garage_lite.core.store import copy
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.workers import bucket_restore
+from garage_lite.web.admin.protocol.fields import format_date
+from tests.core.store.test_copy import KEY as CUSTOMER_KEY
+from tests.web.admin.handlers.test_objects import Content
+from tests.web.admin.test_openapi import Answers
+
+
+class Versioned:
+    """A versioned bucket. Responses are checked against the OpenAPI document."""
+
+    def __init__(self, lone, bucket):
+        self.lone, self.hex, self.id = lone, bucket, BucketId(bytes.fromhex(bucket))
+        self.do = Answers(lone).do
+        self.listing = Listing(lone.context.storage.tables)
+
+    @property
+    def row(self):
+        return self.lone.context.catalog.bucket_by_id(self.id)
+
+    def moment(self, then_ms=1000):
+        """Return a time between all earlier and all later writes."""
+        self.lone.disk.clock.us += 1_000_000
+        now = format_date(self.lone.context.now_ms())
+        self.lone.disk.clock.us += then_ms * 1000
+        return now
+
+    async def put(self, key, content, headers=(), tags=(), secret: CustomerKey | None = None):
+        attributes = initial_attributes(from_document(tags))
+        request = PutRequest(self.row, key, Content(content), headers, secret, None, attributes)
+        await self.lone.objects.put(request)
+
+    async def delete(self, key):
+        await self.lone.objects.delete(self.row, key)
+
+    async def state(self):
+        found = {}
+        for entry in (await self.listing.objects(self.id)).entries:
+            version = await self.lone.objects.head(self.id, entry.key)
+            stream = await self.lone.objects.read(self.id, version, 0, version.size)
+            content = b"".join([chunk async for chunk in stream])
+            found[entry.key] = content, version.meta.headers, from_attributes(version.attributes)
+        return found
+
+    async def versions(self):
+        return {(e.key, e.version_id) for e in (await self.listing.versions(self.id)).entries}
+
+    async def start(self, to, **more):
+        return await self.do("RestoreBucket", {"bucketId": self.hex, "to": to, **more})
+
+    async def ended(self, job):
+        while job["state"] == "running":
+            await asyncio.sleep(0.001)
+            jobs = await self.do("ListBucketRestores", {"bucketId": self.hex})
+            (job,) = (each for each in jobs if each["id"] == job["id"])
+        return job
+
+    async def restore(self, to, confirm=True, **more):
+        return await self.ended(await self.start(to, confirm=confirm, **more))
+
+
+@pytest.fixture
+async def bucket(lone):
+    made = Versioned(lone, await lone.bucket())
+    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
+    return made
+
+
+def counts(job):
+    return job["restored"]["objects"], job["deleted"]["objects"], job["unchanged"], job["failed"]
+
+
+async def test_a_restore_adds_versions_and_a_second_one_does_nothing(bucket, monkeypatch):
+    monkeypatch.setattr(copy, "PUT_BYTES_MAX", 1 << 20)
+    headers = (("content-type", "a/b"), ("x-amz-website-redirect-location", "/x"))
+    await bucket.put(b"large", random.Random(0).randbytes(3 << 20), headers, (("a", "b"),))
+    for key in (b"deleted", b"same", b"retagged", b"gone"):
+        await bucket.put(key, key)
+    await bucket.delete(b"gone")
+    then, state = bucket.moment(), await bucket.state()
+    await bucket.put(b"large", b"ransom")
+    await bucket.put(b"retagged", b"retagged", tags=(("x", "y"),))
+    await bucket.put(b"gone", b"back")
+    await bucket.put(b"new", b"note")
+    await bucket.delete(b"deleted")
+    later, damaged, before = bucket.moment(), await bucket.state(), await bucket.versions()
+
+    preview = await bucket.restore(then, confirm=None)
+    assert counts(preview) == (3, 2, 1, 0) and preview["warnings"] == []
+    assert preview["deleted"] == {"objects": 2, "bytes": 8, "examples": ["gone", "new"]}
+    assert await bucket.versions() == before
+
+    assert counts(await bucket.restore(then)) == (3, 2, 1, 0)
+    after = await bucket.versions()
+    assert await bucket.state() == state and before < after and len(after - before) == 5
+    assert counts(await bucket.restore(then)) == (0, 0, 4, 0)
+    assert await bucket.versions() == after
+    await bucket.restore(later)
+    assert await bucket.state() == damaged
+
+
+@pytest.mark.parametrize("page", [1, 3])
+async def test_every_earlier_state_of_a_prefix_can_be_restored(bucket, monkeypatch, page):
+    monkeypatch.setattr(bucket_restore, "PAGE_VERSIONS", page)
+    rng, states = random.Random(page), []
+    for _ in range(6):
+        states.append((bucket.moment(), await bucket.state()))
+        for key in rng.choices([b"a", b"p/", b"p/a", b"p/a/b", b"p/b", b"q"], k=6):
+            await (bucket.put(key, rng.randbytes(1)) if rng.random() < 0.7 else bucket.delete(key))
+    outside = {key: each for key, each in (await bucket.state()).items() if key[:2] != b"p/"}
+    rng.shuffle(states)
+    for then, state in states:
+        assert (await bucket.restore(then, prefix="p/"))["state"] == "finished"
+        inside = {key: each for key, each in state.items() if key[:2] == b"p/"}
+        assert await bucket.state() == outside | inside
+
+
+async def test_keys_that_cannot_be_restored_are_reported(bucket):
+    await bucket.put(b"secret", b"s", secret=CUSTOMER_KEY)
+    await bucket.put(b"big", bytes(900))
+    await bucket.put(b"small", b"s")
+    then = bucket.moment()
+    for key in (b"secret", b"big", b"small"):
+        await bucket.delete(key)
+    await bucket.do("UpdateBucket", {"id": bucket.hex, "body": {"quotas": {"maxSize": 1000}}})
+    assert counts(await bucket.restore(then, confirm=False)) == (2, 0, 0, 1)
+    job = await bucket.restore(then)
+    big, secret = job["failures"]
+    assert counts(job) == (1, 0, 0, 2) and list(await bucket.state()) == [b"small"]
+    assert "1000 bytes" in big["reason"] and "SSE-C" in secret["reason"]
+
+
+async def test_impossible_restores_are_refused(bucket, lone):
+    async def refusal(bucket_id, to):
+        request = {"bucketId": bucket_id, "to": to, "confirm": True}
+        return (await lone.refused("RestoreBucket", request)).message
+
+    assert "future" in await refusal(bucket.hex, "2200-01-01T00:00:00Z")
+    assert "did not exist" in await refusal(bucket.hex, "2001-01-01T00:00:00Z")
+    assert "RFC 3339" in await refusal(bucket.hex, "2023-11-14T22:13:21")
+    assert "is off" in await refusal(await lone.bucket("plain"), bucket.moment())
+    await lone.context.buckets.set_versioning(bucket.id, Versioning.SUSPENDED)
+    assert "is suspended" in await refusal(bucket.hex, bucket.moment())
+
+
+async def test_it_warns_where_versions_may_be_gone(bucket, lone):
+    async def warnings(to, prefix):
+        return [each["code"] for each in (await bucket.restore(to, prefix=prefix))["warnings"]]
+
+    expiry = {"NoncurrentVersionExpiration": {"NoncurrentDays": 2}}
+    rules = [{"Status": "Enabled", "Filter": {"Prefix": "logs/"}, **expiry}]
+    await bucket.do("UpdateBucket", {"id": bucket.hex, "body": {"lifecycleRules": rules}})
+    old, recent = bucket.moment(DAY_MS), bucket.moment(DAY_MS)
+    assert await warnings(old, "") == await warnings(old, "logs/a") == ["lifecycle"]
+    assert await warnings(old, "photos/") == await warnings(recent, "") == []
+    await lone.context.buckets.set_versioning(bucket.id, Versioning.ENABLED)
+    assert await warnings(recent, "") == ["versioning"]
+
+
+async def test_a_running_restore_is_shared_and_can_be_stopped(bucket, lone, monkeypatch):
+    then = bucket.moment()
+    await bucket.put(b"new", b"x")
+    released, versions = asyncio.Event(), Listing.versions
+
+    async def delayed(*arguments, **options):
+        await released.wait()
+        return await versions(*arguments, **options)
+
+    monkeypatch.setattr(Listing, "versions", delayed)
+    job = await bucket.start(then, confirm=True)
+    assert (await bucket.start(then, confirm=True))["id"] == job["id"]
+    other = {"bucketId": bucket.hex, "to": bucket.moment(), "confirm": True}
+    assert (await lone.refused("RestoreBucket", other)).code == "OperationAborted"
+    await bucket.do("CancelBucketRestore", {"bucketId": bucket.hex, "id": job["id"]})
+    released.set()
+    assert (await bucket.ended(job))["state"] == "canceled"
+
+    released.clear()
+    job = await bucket.start(then, confirm=True)
+    await lone.context.buckets.set_versioning(bucket.id, Versioning.SUSPENDED)
+    released.set()
+    assert "suspended" in (await bucket.ended(job))["error"]
+    assert list(await bucket.state()) == [b"new"]
+
+
+async def test_previews_do_not_displace_the_report_of_a_restore(bucket):
+    job = await bucket.restore(bucket.moment())
+    for _ in range(bucket_restore.JOBS_MAX + 1):
+        await bucket.restore(bucket.moment(), confirm=False)
+    kept = await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
+    assert len(kept) == bucket_restore.JOBS_MAX and kept[-1] == job
