@@ -5,6 +5,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
 
     grammar        the table of all commands, arguments and options
     encryption_grammar   its entries for default encryption
+    notification_grammar   its entries for event notifications
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output
     remote/        commands that call a running node's Admin API

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.cli.encryption_grammar import ENCRYPTION
+from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
 
 _YES: Final = flag("--yes", "Really do it")
@@ -661,6 +662,6 @@ _LAYOUT: Final = (
 
 COMMANDS: Final[Commands] = {
     each.path: each
-    for group in (_NODE_COMMANDS, _LAYOUT, BUCKETS, KEYS, TOKENS, _REPAIRS)
+    for group in (_NODE_COMMANDS, _LAYOUT, BUCKETS, KEYS, TOKENS, NOTIFICATIONS, _REPAIRS)
     for each in group
 }

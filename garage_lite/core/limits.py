@@ -125,6 +125,12 @@ ADMIN_TOKENS_MAX: Final = 10_000
 SHARED_SETTINGS_MAX: Final = 256
 """Maximum number of cluster settings that were ever set. Every node keeps all of them in memory."""
 SHARED_SETTING_BYTES_MAX: Final = 64 * KIB
+NOTIFICATION_TARGETS_MAX: Final = 16
+"""They share one cluster setting, and each can have one open connection."""
+NOTIFICATION_RULES_MAX: Final = 100
+NOTIFICATION_XML_BYTES_MAX: Final = 64 * KIB
+NOTIFICATION_QUEUE_MAX: Final = 100_000
+"""Events that a node keeps for one target. They are on disk, and none is kept in memory."""
 CLUSTER_KEYS_MAX: Final = 128
 """Maximum number of cluster keys that were ever in use. Each takes one cluster setting."""
 CLUSTER_KEYS_HELD_MAX: Final = 1024

@@ -37,6 +37,7 @@ from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_f
 from garage_lite.web.admin.health import network
 from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
+from garage_lite.web.admin.notifications.sender import deliver_events
 from garage_lite.web.admin.operations import bound_operations
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.service import AdminEndpoint
@@ -81,6 +82,7 @@ async def open_listeners(
         source = remote.SourceServer(backups, node.platform.entropy)
         stop.push_async_callback(source.stop)
         await stop.enter_async_context(in_background(backups.run_schedule()))
+        await stop.enter_async_context(in_background(deliver_events(admin)))
         operations = operations_handler(
             bound_operations(admin) | export_operations(admin) | {remote.OPERATION: source.handle}
         )

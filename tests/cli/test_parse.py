@@ -26,6 +26,7 @@ admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge
 meta snapshot/compact
+notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status
 backup create/verify/restore/schedule/run/status
 """
 

@@ -30,6 +30,10 @@ ELSEWHERE = {
         (f"backup {verb}" for verb in ("create", "verify", "restore", "schedule", "run", "status")),
         "tests/backup, with two machines",
     ),
+    **dict.fromkeys(
+        (" ".join(path) for path in COMMANDS if path[0] == "notification"),
+        "tests/notifications, with a receiver",
+    ),
     "export": "tests/cli/export",
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     "meta compact": "test_cluster_output.py",

@@ -9,5 +9,6 @@ bucket_restore `bucket restore` and `bucket restore-status`
 key            the `key` commands
 admin_token    the `admin-token` commands
 blocks         the `block` commands
+notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
 """

@@ -23,6 +23,8 @@ HYSTERESIS_PERCENT: Final = 2
 INODES_FREE_MIN: Final = 1000
 """Number of free inodes below which a disk is about to stop accepting files. A small file system
 uses 2 % of its inodes instead."""
+NOTIFICATION_LAG_SECONDS: Final = 300
+"""Age of a queued event notification that raises a condition."""
 SKEW_SECONDS: Final = 60
 """Clock skew that raises a condition, well below the 15 minutes at which S3 rejects requests."""
 
@@ -47,9 +49,11 @@ class ConditionKind(Enum):
     """This node lacks blocks that it should store, and could not fetch them."""
     BACKUP_FAILED = "backup_failed"
     BACKUP_OVERDUE = "backup_overdue"
+    NOTIFICATIONS_LATE = "notifications_late"
+    NOTIFICATIONS_DROPPED = "notifications_dropped"
 
 
-MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED})
+MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED, ConditionKind.NOTIFICATIONS_DROPPED})
 """Kinds that are reported as single events and have no duration."""
 REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
@@ -148,6 +152,10 @@ class Observations:
     """The reason why the last scheduled backup failed."""
     overdue_backup: str | None = None
     """The folder of the scheduled backup, if that is overdue."""
+    notification_lags: tuple[tuple[str, int], ...] = ()
+    """Each target that has queued events, and the age of its oldest one in seconds."""
+    dropped_notifications: int = 0
+    """Total over the lifetime of this node."""
     blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
     layout_version: int = 0
@@ -237,6 +245,7 @@ def _local_conditions(
     if observed.overdue_backup is not None:
         detail = {**name, "path": observed.overdue_backup}
         yield HealthCondition(ConditionKind.BACKUP_OVERDUE, me, detail)
+    yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:
         yield HealthCondition(
             ConditionKind.BLOCKS_DAMAGED, me, {**name, "count": observed.damaged_blocks}
@@ -248,6 +257,18 @@ def _local_conditions(
     all_up = all(seen.is_up for seen in observed.nodes)
     if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
+
+
+def _notification_conditions(
+    observed: Observations, name: dict[str, str]
+) -> Iterator[HealthCondition]:
+    late = [target for target, lag in observed.notification_lags if lag >= NOTIFICATION_LAG_SECONDS]
+    if late:
+        detail = {**name, "targets": ", ".join(late)}
+        yield HealthCondition(ConditionKind.NOTIFICATIONS_LATE, observed.me, detail)
+    if observed.dropped_notifications:
+        counted = {**name, "count": observed.dropped_notifications}
+        yield HealthCondition(ConditionKind.NOTIFICATIONS_DROPPED, observed.me, counted)
 
 
 def _inode_conditions(

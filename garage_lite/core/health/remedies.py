@@ -150,6 +150,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("raise_limit")
             yield RemedyAction("see_buckets")
             yield RemedyAction("expire_old")
+        case ConditionKind.NOTIFICATIONS_LATE | ConditionKind.NOTIFICATIONS_DROPPED:
+            yield RemedyAction("check_target")
         case ConditionKind.CLOCK_WRONG:
             yield RemedyAction("set_clock")
 

@@ -16,5 +16,6 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     lifecycle      lifecycle rules and expiry times
     policy         public access granted by a bucket policy
     website        website configuration and request routing
+    notifications/ rules and queued events of event notifications
     object_lock/   retention, legal holds and a bucket's lock configuration
 """

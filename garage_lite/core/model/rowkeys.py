@@ -109,6 +109,8 @@ class Table(IntEnum):
     PACK_RECORD = 0x8A
     PACK_STATE = 0x8B
     PACK_GARBAGE = 0x8C
+    NOTIFICATION = 0x8D
+    """Queued event notifications (see core/model/notifications/events.py)."""
 
 
 class CascadeKind:

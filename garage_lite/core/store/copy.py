@@ -22,6 +22,7 @@ from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.block_lists import PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
     Checksum,
@@ -162,8 +163,11 @@ class Copies:
             return await self._copy_by_rewriting(request, source, headers, algorithm), source
         meta = ObjectMeta(headers, kept)
         if source.kind is VersionKind.INLINE:
-            return await self._copy_inline(request, source, meta), source
-        return await self._share_blocks(request, source, meta), source
+            version = await self._copy_inline(request, source, meta)
+        else:
+            version = await self._share_blocks(request, source, meta)
+        await self._storage.events.created(request.bucket, request.key, EventName.COPY, version)
+        return version, source
 
     async def source_of_part(self, request: CopyPartRequest) -> ObjectVersion:
         """Return the source version of a part copy, after all checks that need no object data.
@@ -251,6 +255,7 @@ class Copies:
                     request.guard,
                     _attributes(request, source),
                     sse_s3=request.sse_s3,
+                    event=EventName.COPY,
                 )
             )
 

@@ -314,6 +314,7 @@ _DECLARATIONS: Final = (
     TableSpec(Table.PACK_RECORD, decode=decode_record),
     TableSpec(Table.PACK_STATE, decode=_value(PackState.decode)),
     TableSpec(Table.PACK_GARBAGE),
+    TableSpec(Table.NOTIFICATION),
 )
 
 SPECS: Final[Mapping[int, TableSpec]] = {spec.table: spec for spec in _DECLARATIONS}

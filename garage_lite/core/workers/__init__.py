@@ -4,6 +4,7 @@
     registry         creates the workers and exposes operator commands
     lifecycle        daily run of the bucket lifecycle rules
     lifecycle_scan   expiration of one bucket's versions and uploads
+    notifications    delivery of queued event notifications
     snapshots        periodic metadata snapshots
     bucket_restore   restores a bucket to an earlier time
     format_upgrade   moves the store to the current data format once an update is final

@@ -27,6 +27,7 @@ from garage_lite.core.model.lifecycle import (
     rules_for,
     upload_expiry,
 )
+from garage_lite.core.model.notifications.rules import rules_of
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
     OBJECT_PREFIX,
@@ -63,7 +64,7 @@ async def expire_current(
     Return the number of keys deleted.
     """
     wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in expired]
-    results = await objects.delete_many(bucket, wanted)
+    results = await objects.delete_many(bucket, wanted, expired=True)
     return sum(not isinstance(result, CallerError) for result in results)
 
 
@@ -260,15 +261,37 @@ class LifecycleScan:
             found.count += 1
 
     async def _delete(self, found: _Expired) -> int:
-        tables, bucket = self._store.tables, self._bucket
-        count = 0
+        bucket, count = self._bucket, 0
         if found.current:
             count += await expire_current(self._store.objects, bucket, found.current)
-        noncurrent = [(tables, bucket.id, *one) for one in found.noncurrent.items()]
-        count += sum([gone async for gone in map_bounded(remove_noncurrent, noncurrent)])
-        markers = [(tables, bucket.id, *one) for one in found.markers]
-        count += sum([gone async for gone in map_bounded(remove_lone_marker, markers)])
+        noncurrent = list(found.noncurrent.items())
+        count += sum([gone async for gone in map_bounded(self._remove_noncurrent, noncurrent)])
+        count += sum([gone async for gone in map_bounded(self._remove_marker, found.markers)])
         return count
+
+    async def _remove_noncurrent(self, key: bytes, expired: Sequence[ObjectVersion]) -> int:
+        count = await remove_noncurrent(self._store.tables, self._bucket.id, key, expired)
+        if count and rules_of(self._bucket):
+            if count < len(expired):
+                prefix = object_prefix(self._bucket.id, key)
+                named = [object_row(prefix, version.timestamp) for version in expired]
+                rows = await self._store.tables.versions(prefix, named)
+                kept = {version.timestamp for version in live_versions(decode_versions(rows))}
+                expired = [version for version in expired if version.timestamp not in kept]
+            ids = [version.version_id for version in expired]
+            await self._store.objects.report_expired(self._bucket, key, ids)
+        return count
+
+    async def _remove_marker(self, key: bytes, stamp: VersionTimestamp) -> bool:
+        tables, bucket = self._store.tables, self._bucket
+        # Only the marker's row says whether its version id is "null".
+        prefix = object_prefix(bucket.id, key)
+        row = await tables.get(object_row(prefix, stamp)) if rules_of(bucket) else None
+        gone = await remove_lone_marker(tables, bucket.id, key, stamp)
+        if gone and row:
+            marker = ObjectVersion.decode(stamp, row)
+            await self._store.objects.report_expired(bucket, key, [marker.version_id])
+        return gone
 
     # --- uploads
 

@@ -17,5 +17,6 @@ page and the manual.
     protocol/      context, request parsing, errors and authorization
     handlers/      operations on the cluster, nodes, buckets, keys and tokens
     health/        health monitoring, events, alerts and recovery kits
+    notifications/ targets and rules of event notifications, and their delivery over HTTP
     static/        the OpenAPI document, as JSON
 """

@@ -16,6 +16,7 @@ from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
+from garage_lite.core.model.notifications.rules import TARGETS
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.table.specs import TABLE_NAMES
@@ -60,6 +61,7 @@ def metrics_text(context: AdminContext, sources: MetricSources) -> str:
     _rpc(page, context)
     _tables(page, context)
     _garage_lite_metrics(page, context, sources)
+    _notifications(page, context)
     return page.text
 
 
@@ -381,3 +383,22 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
             for share, of in shares.items()
         ]
         page.gauges(f"garage_lite_{name}", info, samples)
+
+
+def _notifications(page: Exposition, context: AdminContext) -> None:
+    events = context.storage.events
+    queues, dropped = events.summary()
+    targets = context.catalog.setting(TARGETS) or {}
+
+    def add(name: str, info: str, kind: str, values: Mapping[str, int]) -> None:
+        samples = [({"target": each}, values.get(each, 0)) for each in sorted(targets)]
+        page.samples(f"garage_lite_{name}", info, kind, samples)
+
+    lengths = {each.target: each.length for each in queues}
+    lags = {each.target: each.lag_seconds for each in queues}
+    add("notifications_queued", "Events waiting for delivery", "gauge", lengths)
+    add("notifications_lag_seconds", "Age of the oldest queued event", "gauge", lags)
+    add("notifications_delivered", "Events delivered", "counter", events.delivered)
+    add("notifications_failed", "Failed delivery attempts", "counter", events.failed)
+    name, info = "garage_lite_notifications_dropped", "Events that this node has dropped"
+    page.number(name, info, dropped)

@@ -36,6 +36,8 @@ from garage_lite.web.admin.handlers import (
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
 from garage_lite.web.admin.health import alerts, events, network, recovery_kits, reports
 from garage_lite.web.admin.health import network as health_network
+from garage_lite.web.admin.notifications import rules as notification_rules
+from garage_lite.web.admin.notifications import targets as notification_targets
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.fields import AdminFields
@@ -116,6 +118,14 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "GetAlertSettings": AdminOperation(alerts.get_alert_settings),
     "UpdateAlertSettings": _post(alerts.update_alert_settings),
     "SendTestAlert": _post(alerts.send_test_alert, body=BodyForm.NONE),
+    "ListNotificationTargets": AdminOperation(notification_targets.list_targets),
+    "SetNotificationTarget": _post(notification_targets.set_target),
+    "DeleteNotificationTarget": _post(notification_targets.delete_target),
+    "TestNotificationTarget": _post(notification_targets.send_test_event),
+    "GetNotificationQueues": _on_node(notification_targets.get_queues, "GET", BodyForm.NONE),
+    "ListNotificationRules": AdminOperation(notification_rules.list_rules, query=("bucketId",)),
+    "AddNotificationRule": _post(notification_rules.add_rule),
+    "RemoveNotificationRule": _post(notification_rules.remove_rule),
     "CheckReachability": _post(network.check_reachability, body=BodyForm.NONE),
     "SetRouterPort": _post(health_network.set_router_port),
     "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),

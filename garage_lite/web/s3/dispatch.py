@@ -27,6 +27,7 @@ from garage_lite.web.s3.handlers import (
     lifecycle,
     listing,
     multipart,
+    notification,
     policy,
     post,
     put,
@@ -70,6 +71,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "GetBucketEncryption": bucket_default.get_bucket_encryption,
     "GetBucketLifecycleConfiguration": lifecycle.get_bucket_lifecycle,
     "GetBucketLocation": buckets.get_bucket_location,
+    "GetBucketNotificationConfiguration": notification.get_configuration,
     "GetBucketPolicy": policy.get_bucket_policy,
     "GetBucketPolicyStatus": policy.get_bucket_policy_status,
     "GetBucketTagging": tagging.get_bucket_tagging,
@@ -92,6 +94,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PutBucketCors": cors.put_bucket_cors,
     "PutBucketEncryption": bucket_default.put_bucket_encryption,
     "PutBucketLifecycleConfiguration": lifecycle.put_bucket_lifecycle,
+    "PutBucketNotificationConfiguration": notification.put_configuration,
     "PutBucketPolicy": policy.put_bucket_policy,
     "PutBucketTagging": tagging.put_bucket_tagging,
     "PutBucketVersioning": buckets.put_bucket_versioning,
@@ -108,6 +111,7 @@ if HANDLERS.keys() != IMPLEMENTED:
 
 _NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
+_WRITE: Final = RequiredPermission.WRITE
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _SKIPS_CHECKSUM: Final = frozenset(["CompleteMultipartUpload"])
 """Operations whose x-amz-checksum-* headers do not describe the request body."""
@@ -178,6 +182,8 @@ async def _dispatch(
             "NotImplemented", f"{operation.name} is not implemented.", ("Operation", operation.name)
         )
     handler = HANDLERS[operation.name]
+    if operation.permission is _WRITE:
+        notification.record_origin(request)
     if request.by_policy:
         return await _handle_public(context, request, handler)
     if request.method not in _WITH_BODY or request.form is not None:

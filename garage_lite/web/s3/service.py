@@ -57,6 +57,7 @@ class S3Service:
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
         )
+        request.exchange = exchange
         try:
             reply = await dispatch_request(
                 self._context, self._verifier, request, exchange.payload, exchange.send_continue

@@ -15,6 +15,7 @@ from garage_lite.web.admin.openapi import FILE, PATHS, document
 from garage_lite.web.admin.operations import OPERATIONS, BodyForm
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.layout.build import GB
+from tests.notifications.receiver import receiver
 from tests.web.admin.conftest import HERE, Lone
 from tests.web.admin.handlers.test_objects import put
 from tests.web.admin.schema_check import Checker
@@ -162,6 +163,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     await _tokens(answers, lone)
     await _buckets(answers, lone)
     await _node(answers)
+    await _notifications(answers)
     without_door = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
     without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
@@ -195,6 +197,20 @@ async def _cluster(answers: Answers) -> None:
     await answers.do("SendTestAlert")
     for name in ("Layout", "LayoutHistory", "Status", "Health", "Statistics"):
         await answers.do(f"GetCluster{name}")
+
+
+async def _notifications(answers: Answers) -> None:
+    bucket = {"bucketId": (await answers.do("CreateBucket", {"globalAlias": "notified"}))["id"]}
+    with receiver() as hook:
+        await answers.do("SetNotificationTarget", {"name": "hook", "url": hook.url})
+        await answers.do("TestNotificationTarget", {"name": "hook"})
+    rule = {"id": "a", "target": "hook", "events": ["s3:ObjectCreated:*"]}
+    await answers.do("AddNotificationRule", bucket | rule)
+    await answers.do("ListNotificationRules", bucket)
+    await answers.do("ListNotificationTargets")
+    await answers.here("GetNotificationQueues")
+    await answers.do("RemoveNotificationRule", bucket | {"id": "a"})
+    await answers.do("DeleteNotificationTarget", {"name": "hook"})
 
 
 async def _tokens(answers: Answers, lone: Lone) -> None:

@@ -25,6 +25,7 @@ from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
@@ -292,7 +293,12 @@ class Uploads:
         """Complete an upload. See `complete.complete`."""
         features = self._features
         by_etag = features is not None and features.may_store(Feature.PART_LISTS_BY_ETAG)
-        return await complete(self._storage, request, lists_by_etag=by_etag)
+        result = await complete(self._storage, request, lists_by_etag=by_etag)
+        # A repeated request is reported too, because the first may have ended before this line.
+        if result.version is not None:
+            events = self._storage.events
+            await events.created(request.bucket, request.key, EventName.COMPLETE, result.version)
+        return result
 
     async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
         """Abort an upload and delete its parts. Raises NoSuchUpload, also if it was completed."""

@@ -4,6 +4,7 @@ service         put, head, read and delete
 requests        request bodies and conditional headers
 commit          finding the current version and committing a new one
 delete          batched deletion of keys and versions
+delete_events   the notification events of deletions
 attributes      mutable attributes of a version, such as tags
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple, Protocol
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import NoSuchKey, PreconditionFailed
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -158,3 +159,5 @@ class PutRequest(NamedTuple):
     """The complete content, if the caller has already read it from `body`."""
     sse_s3: bool = False
     """Whether to encrypt with SSE-S3 even if the bucket does not do so by default."""
+    event: EventName = EventName.PUT
+    """The name under which notifications report the new version."""

@@ -6,12 +6,13 @@ A small object is one write of two rows. A larger object is streamed through a `
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from typing import Any
 
 from garage_lite.core.errors import CallerError, NoSuchKey
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.notifications.rules import EventName, rules_of
 from garage_lite.core.model.objects import (
     Checksum,
     Encryption,
@@ -21,6 +22,7 @@ from garage_lite.core.model.objects import (
     live_versions,
 )
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
+from garage_lite.core.store.notifications import ObjectChange
 from garage_lite.core.store.objects.attributes import set_attribute
 from garage_lite.core.store.objects.checksums import MD5, digests_of
 from garage_lite.core.store.objects.commit import (
@@ -33,6 +35,7 @@ from garage_lite.core.store.objects.commit import (
     read_counters,
 )
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult, delete_many
+from garage_lite.core.store.objects.delete_events import deletion_events
 from garage_lite.core.store.objects.reader import (
     ByteStream,
     PartAtOffset,
@@ -86,8 +89,12 @@ class Objects:
             content = b"".join(chunks)
             digests = digests_of(content, body.digests)
             checksum = body.finish(len(content), digests)
-            return await self._put_inline(request, content, digests[MD5], checksum, secret)
-        return await self._put_in_blocks(request, chunks, secret)
+            version = await self._put_inline(request, content, digests[MD5], checksum, secret)
+        else:
+            version = await self._put_in_blocks(request, chunks, secret)
+        if request.bucket.documents.entries:
+            await self._storage.events.created(request.bucket, request.key, request.event, version)
+        return version
 
     async def _put_in_blocks(
         self, request: PutRequest, chunks: list[bytes], secret: _Secret
@@ -311,7 +318,18 @@ class Objects:
         return result
 
     async def delete_many(
-        self, bucket: Bucket, keys: Sequence[DeleteKey]
+        self, bucket: Bucket, keys: Sequence[DeleteKey], *, expired: bool = False
     ) -> list[DeleteResult | CallerError]:
-        """Delete several keys in batched writes, and return the result for each in order."""
-        return await delete_many(self._storage, bucket, keys)
+        """Delete several keys in batched writes, and return the result for each in order.
+
+        `expired` makes notifications report them as the work of a lifecycle rule.
+        """
+        results = await delete_many(self._storage, bucket, keys)
+        if rules_of(bucket):
+            await self._storage.events.publish(bucket, deletion_events(keys, results, expired))
+        return results
+
+    async def report_expired(self, bucket: Bucket, key: bytes, version_ids: Iterable[str]) -> None:
+        """Queue the notifications for versions that a lifecycle rule has removed."""
+        changes = (ObjectChange(EventName.EXPIRED, key, each) for each in version_ids)
+        await self._storage.events.publish(bucket, changes)

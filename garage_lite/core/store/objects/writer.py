@@ -67,6 +67,7 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.store.keyring.service import Keyring
+from garage_lite.core.store.notifications import EventQueues
 from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.core.store.objects.hashing import (
     LOOP_BYTES_MAX,
@@ -127,6 +128,10 @@ class Storage:
     options: StoreOptions = StoreOptions()
     keyring: Keyring = field(kw_only=True)
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
+    events: EventQueues = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.events = EventQueues(self.tables, self.clock)
 
     def now_ms(self) -> int:
         return self.clock.now_us() // 1000

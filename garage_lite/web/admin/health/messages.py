@@ -75,7 +75,8 @@ def sample_message(language: str, cluster: str, node: str) -> AlertMessage:
 def _values(event: HealthEvent) -> dict[str, Any]:
     """Return a value for every placeholder that the texts use. An event written by an older version
     may lack some."""
-    blank = dict.fromkeys(("name", "path", "reason", "percent", "seconds", "count", "version"), "?")
+    names = ("name", "path", "reason", "percent", "seconds", "count", "version", "targets")
+    blank = dict.fromkeys(names, "?")
     return {**blank, **event.about.detail}
 
 

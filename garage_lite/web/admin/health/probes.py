@@ -76,6 +76,7 @@ async def observe(context: AdminContext) -> Observations:
     if metadata.disk_full:
         disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
     backups = BackupRecord() if context.backups is None else context.backups.record
+    queues, dropped = context.storage.events.summary()
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
@@ -94,6 +95,8 @@ async def observe(context: AdminContext) -> Observations:
         compaction_error=metadata.compaction_error or None,
         backup_error=backups.failure.message if backups.failure else None,
         overdue_backup=backups.overdue_folder(context.now_ms()),
+        notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
+        dropped_notifications=dropped,
         blocking_nodes=tuple(sorted(_obstacles(context))),
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
@@ -41,23 +42,30 @@ class Mail:
 
 async def post(webhook: Webhook, message: AlertMessage) -> None:
     """Send a message to a webhook. Raises NotSent, whose message does not contain the URL."""
-    timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
-    body = _body(webhook, message)
     headers = {"Content-Type": "text/plain; charset=utf-8" if webhook.plain else "application/json"}
+    async with new_session() as session:
+        await post_body(session, webhook.url, _body(webhook, message), headers)
+
+
+def new_session() -> aiohttp.ClientSession:
+    """Return a session whose requests time out, and which keeps no cookies."""
+    timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
+    return aiohttp.ClientSession(timeout=timeout, cookie_jar=aiohttp.DummyCookieJar())
+
+
+async def post_body(
+    session: aiohttp.ClientSession, url: str, body: bytes, headers: Mapping[str, str]
+) -> None:
+    """Post `body` without following redirects. Raises NotSent unless the status is 2xx."""
     try:
-        async with (
-            aiohttp.ClientSession(timeout=timeout) as session,
-            session.post(
-                webhook.url, data=body, headers=headers, allow_redirects=False
-            ) as response,
-        ):
+        async with session.post(url, data=body, headers=headers, allow_redirects=False) as response:
             status = response.status
     except TimeoutError as error:
-        raise NotSent(f"{_host(webhook)} does not answer.") from error
+        raise NotSent(f"{_host(url)} does not answer.") from error
     except (aiohttp.ClientError, ValueError) as error:
-        raise NotSent(f"{_host(webhook)} can't be reached: {_describe_error(error)}.") from error
+        raise NotSent(f"{_host(url)} can't be reached: {_describe_error(error)}.") from error
     if not 200 <= status < 300:
-        raise NotSent(f"{_host(webhook)} answers with status {status}.")
+        raise NotSent(f"{_host(url)} answers with status {status}.")
 
 
 def _body(webhook: Webhook, message: AlertMessage) -> bytes:
@@ -83,8 +91,8 @@ def _describe_error(error: Exception) -> str:
     return "it does not speak HTTP"
 
 
-def _host(webhook: Webhook) -> str:
+def _host(url: str) -> str:
     try:
-        return urlsplit(webhook.url).hostname or "the webhook"
+        return urlsplit(url).hostname or "the webhook"
     except ValueError:
         return "the webhook"

@@ -12,6 +12,7 @@ cors          CORS configuration, preflight requests and response headers
 encryption    a bucket's default encryption
 lifecycle     lifecycle configuration and the expiration header
 policy        bucket policies and public access
+notification  rules for event notifications
 website       website configuration
 unconfigured  GET operations for unsupported settings
 """

@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlencode, urlsplit, urlunsplit
 
 from garage_lite.core.errors import EntityTooSmall
+from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, initial_attributes
 from garage_lite.core.store.objects.requests import PutRequest
@@ -172,6 +173,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             bucket=request.bucket,
             key=request.key,
             body=FileBody(form.reader, declared, policy),
+            event=EventName.POST,
             headers=stored_headers(headers),
             customer_key=customer_key(headers.get),
             sse_s3=wants_sse_s3(headers),

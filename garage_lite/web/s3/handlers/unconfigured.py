@@ -48,7 +48,6 @@ _NO_MORE: Final = "<IsTruncated>false</IsTruncated>"
 DOCUMENTS: Final = {
     "GetBucketAccelerateConfiguration": ("AccelerateConfiguration", ""),
     "GetBucketLogging": ("BucketLoggingStatus", ""),
-    "GetBucketNotificationConfiguration": ("NotificationConfiguration", ""),
     "GetBucketRequestPayment": ("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
     "ListBucketAnalyticsConfigurations": ("ListBucketAnalyticsConfigurationResult", _NO_MORE),
     "ListBucketIntelligentTieringConfigurations": (

@@ -14,6 +14,7 @@ from urllib.parse import unquote_to_bytes
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.objects.requests import Body
+from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import S3Operation, Scope
 from garage_lite.web.s3.protocol.signature import VerifiedSignature
@@ -63,6 +64,7 @@ class S3Request:
         "bucket",
         "bucket_name",
         "by_policy",
+        "exchange",
         "form",
         "header",
         "headers",
@@ -80,6 +82,7 @@ class S3Request:
     verified: VerifiedSignature
     operation: S3Operation
     body: IncomingBody
+    exchange: HttpExchange
     by_policy: bool
     """Whether the request is allowed by public access, not by the access key's permissions."""
     form: FormFields | None

@@ -14,13 +14,14 @@ import { Bandwidth } from "./settings/bandwidth.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
 import { NewBuckets } from "./settings/new-buckets.js";
+import { NotificationTargets } from "./settings/notification-targets.js";
 import { Update } from "./settings/update.js";
 
 const THEMES = ["", "light", "dark"];
 
 export const Panel = () => html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Kit} /><${NewBuckets} /><${Alerts} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Kit} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

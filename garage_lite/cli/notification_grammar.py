@@ -1,0 +1,77 @@
+"""The `notification` commands. See grammar.py."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
+
+_BUCKET: Final = Positional(
+    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
+)
+_TARGET: Final = Positional("TARGET", "Name of the target")
+
+NOTIFICATIONS: Final = (
+    command(
+        "notification targets",
+        "List the webhooks that can receive events",
+        run="remote.notifications:list_targets",
+    ),
+    command(
+        "notification set-target",
+        "Define a webhook, or replace its URL and token",
+        _TARGET,
+        Positional("URL", "The http or https URL to post events to"),
+        value_option(
+            "--token-file", "FILE", "File with a bearer token, or - for stdin", kind="file"
+        ),
+        run="remote.notifications:set_target",
+    ),
+    command(
+        "notification test-target",
+        "Send a test message to a webhook",
+        _TARGET,
+        run="remote.notifications:send_test",
+    ),
+    command(
+        "notification delete-target",
+        "Delete a webhook and drop its queued events",
+        flag("--yes", "Confirm the deletion"),
+        _TARGET,
+        run="remote.notifications:delete_target",
+    ),
+    command(
+        "notification rules",
+        "List the notification rules of a bucket",
+        _BUCKET,
+        run="remote.notifications:list_rules",
+    ),
+    command(
+        "notification add-rule",
+        "Send a bucket's events to a webhook",
+        _BUCKET,
+        _TARGET,
+        Option(
+            ("--event",),
+            "created, removed, expired or an S3 event type; may be repeated [all three]",
+            "EVENT",
+            many=True,
+        ),
+        value_option("--prefix", "TEXT", "Only keys that start with this text"),
+        value_option("--suffix", "TEXT", "Only keys that end with this text"),
+        value_option("--id", "ID", "Id of the rule [random]"),
+        run="remote.notifications:add_rule",
+    ),
+    command(
+        "notification remove-rule",
+        "Remove a notification rule from a bucket",
+        _BUCKET,
+        Positional("ID", "Id of the rule"),
+        run="remote.notifications:remove_rule",
+    ),
+    command(
+        "notification status",
+        "Show the events that wait for delivery on each node",
+        run="remote.notifications:status",
+    ),
+)

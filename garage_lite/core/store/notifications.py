@@ -1,0 +1,185 @@
+"""This node's durable queues of event notifications, one for each target.
+
+The coordinator of a change queues its events after the change is durable and before it responds.
+An acknowledged change therefore has its events on this node's disk, unless they were counted as
+dropped. A change that was not acknowledged may have none. core/workers/notifications.py delivers
+them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextvars import ContextVar
+from typing import Final, NamedTuple
+
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.errors import DiskFull, StorageFailed
+from garage_lite.core.limits import NOTIFICATION_QUEUE_MAX
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.notifications.events import QUEUES_ROW, Event, Origin, Queues, event_row
+from garage_lite.core.model.notifications.rules import EventName, matching, rules_of, target_of
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.ports import Clock
+from garage_lite.core.table.schema import Change, Removal, Update
+
+log = logging.getLogger(__name__)
+
+ORIGIN: Final[ContextVar[Origin]] = ContextVar("origin", default=Origin())  # noqa: B039
+"""The S3 request that the current task serves. It is set only for buckets that have rules."""
+RECORD_EVENTS: Final = 128
+"""Events added or removed per WAL record."""
+_WARNING_INTERVAL_US: Final = 60_000_000
+
+
+class ObjectChange(NamedTuple):
+    name: EventName
+    key: bytes
+    version_id: str | None
+    created: ObjectVersion | None = None
+
+
+class QueueStatus(NamedTuple):
+    target: str
+    length: int
+    lag_seconds: int
+    """The age of the oldest event."""
+    error: str | None
+    """Why the last attempt failed, if it did."""
+
+
+class EventQueues:
+    def __init__(self, tables: TableCoordinator, clock: Clock) -> None:
+        self._tables = tables
+        self._clock = clock
+        self._next_warning_us = 0
+        self.added = asyncio.Event()
+        """Set when new events are durable."""
+        self.errors: dict[str, str] = {}
+        self.delivered: Counter[str] = Counter()
+        self.failed: Counter[str] = Counter()
+        """The last error, and the attempts since the start, by target. Delivery maintains them."""
+
+    async def created(
+        self, bucket: Bucket, key: bytes, name: EventName, version: ObjectVersion
+    ) -> None:
+        """Queue the events for a new version. See `publish`."""
+        if rules_of(bucket):
+            version_id = None if version.null else version.version_id
+            await self.publish(bucket, [ObjectChange(name, key, version_id, version)])
+
+    async def publish(self, bucket: Bucket, changes: Iterable[ObjectChange]) -> None:
+        """Queue the events that the bucket's rules select. They are durable on return.
+
+        Events that fit neither their queue nor the disk are dropped and counted. Raises
+        StorageFailed or Unavailable.
+        """
+        rules = rules_of(bucket)
+        events = [
+            (target, self._event(bucket, change, rule["id"]))
+            for change in (changes if rules else ())
+            for rule in matching(rules, change.name, change.key)
+            if (target := target_of(rule["arn"]))
+        ]
+        if events:
+            # The change has happened, so its events are stored even if the client disconnects now.
+            await asyncio.shield(self._store(events))
+
+    def _event(self, bucket: Bucket, change: ObjectChange, rule: str) -> Event:
+        version = change.created
+        # A conditional write keeps the clock value of the version that it replaces, which may be
+        # below that of a removal's event. A new value is above both.
+        above = version.timestamp.clock if version else 0
+        return Event(
+            change.name.value,
+            self._clock.now_us() // 1000,
+            rule,
+            bucket_name(bucket),
+            change.key,
+            max(self._tables.next_timestamp(), above),
+            change.version_id,
+            version.size if version else None,
+            version.etag_text if version else None,
+            ORIGIN.get(),
+        )
+
+    async def _store(self, events: Sequence[tuple[str, Event]]) -> None:
+        for at in range(0, len(events), RECORD_EVENTS):
+            batch = events[at : at + RECORD_EVENTS]
+            try:
+                await self._append(batch, NOTIFICATION_QUEUE_MAX)
+            except DiskFull:
+                await self._append(batch, 0)
+            self.added.set()
+
+    async def _append(self, events: Sequence[tuple[str, Event]], length_max: int) -> None:
+        """Add events to the queues that are shorter than `length_max`, and count the others."""
+
+        def rows() -> list[Change]:
+            spans, dropped = Queues.decode(self._tables.latest().get(QUEUES_ROW))
+            changes: list[Change] = []
+            for target, event in events:
+                first, end = spans.get(target, (0, 0))
+                if end - first >= length_max:
+                    dropped += 1
+                    self._warn(target, "its queue is full" if length_max else "the disk is full")
+                else:
+                    changes.append(Update(event_row(target, end), event.encode()))
+                    spans[target] = first, end + 1
+            return [*changes, Update(QUEUES_ROW, Queues(spans, dropped).encode())]
+
+        await self._tables.rows.write_computed(rows, (), length_max == 0, single_node=True)
+
+    def _warn(self, target: str, reason: str) -> None:
+        now_us = self._clock.monotonic_us()
+        if now_us >= self._next_warning_us:
+            self._next_warning_us = now_us + _WARNING_INTERVAL_US
+            log.warning("Dropping events for the notification target %s: %s.", target, reason)
+
+    def state(self) -> Queues:
+        return Queues.decode(self._tables.durable().get(QUEUES_ROW))
+
+    def event_at(self, target: str, position: int) -> Event | None:
+        """Return a queued event, or None if its row was lost. Raises StorageFailed."""
+        row = self._tables.durable().get(event_row(target, position))
+        return None if row is None else Event.decode(row)
+
+    async def remove(self, target: str, count: int, dropped: int = 0) -> None:
+        """Remove a queue's first `count` events, of which `dropped` were not delivered."""
+
+        def rows() -> list[Change]:
+            spans, total = Queues.decode(self._tables.latest().get(QUEUES_ROW))
+            first, end = spans.pop(target)
+            if first + count < end:
+                spans[target] = first + count, end
+            removals = [Removal(event_row(target, first + n)) for n in range(count)]
+            return [*removals, Update(QUEUES_ROW, Queues(spans, total + dropped).encode())]
+
+        await self._tables.rows.write_computed(rows, (), True, single_node=True)
+
+    def status(self) -> list[QueueStatus]:
+        """Return the queues that hold events, by name. Raises StorageFailed."""
+        now_ms, found = self._clock.now_us() // 1000, []
+        for target, (first, end) in sorted(self.state().spans.items()):
+            oldest = self.event_at(target, first)
+            lag = max(0, now_ms - oldest.at_ms) // 1000 if oldest else 0
+            found.append(QueueStatus(target, end - first, lag, self.errors.get(target)))
+        return found
+
+    def summary(self) -> tuple[list[QueueStatus], int]:
+        """Return `status` and the count of dropped events, for health checks and metrics.
+
+        Those must work while metadata is unreadable, which they report as a problem of its own.
+        """
+        try:
+            return self.status(), self.state().dropped
+        except StorageFailed as error:
+            log.debug("the notification queues cannot be read: %s", error.message)
+            return [], 0
+
+
+def bucket_name(bucket: Bucket) -> str:
+    """Return the bucket's first global alias, or else its id."""
+    return next((name for name, on in bucket.aliases.items() if on), bucket.id.hex())

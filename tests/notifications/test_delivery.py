@@ -1,0 +1,138 @@
+"""Tests targets, delivery over HTTP, and the alerts and metrics about it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+import pytest_asyncio
+
+from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.tasks import in_background
+from garage_lite.core.workers import notifications
+from garage_lite.web.admin.health import webhook
+from garage_lite.web.admin.health.probes import observe
+from garage_lite.web.admin.metrics import MetricSources, metrics_text
+from garage_lite.web.admin.notifications.sender import deliver_events
+from tests.notifications.receiver import receiver
+from tests.web.admin.conftest import lone
+
+__all__ = ["lone"]
+
+
+@pytest.fixture
+def hook():
+    with receiver() as found:
+        yield found
+
+
+@pytest_asyncio.fixture
+async def node(lone, hook, monkeypatch):
+    """A node that delivers the deletions in the bucket `hook` to the target `hook`."""
+    monkeypatch.setattr(notifications, "FIRST_RETRY_SECONDS", 0.01)
+    await connect(lone, "hook", hook.url)
+    async with in_background(deliver_events(lone.context)):
+        yield lone
+
+
+async def connect(node, name, url):
+    await node.do("SetNotificationTarget", {"name": name, "url": url, "token": "t0ken"})
+    rule = {"id": "r", "target": name, "events": ["s3:ObjectRemoved:*"]}
+    await node.do("AddNotificationRule", {"bucketId": await node.bucket(name), **rule})
+
+
+async def delete(node, bucket, *keys):
+    found = node.context.catalog.resolve(bucket)
+    await node.objects.delete_many(found, [DeleteKey(key.encode()) for key in keys])
+
+
+async def until(holds):
+    async with asyncio.timeout(30):
+        while not holds():  # noqa: ASYNC110
+            await asyncio.sleep(0.005)
+
+
+def test_the_pause_doubles_up_to_a_minute():
+    pauses = [notifications.retry_seconds(n) for n in (1, 2, 3, 6, 7, 10**6)]
+    assert pauses == [1, 2, 4, 32, 60, 60]
+
+
+@pytest.mark.parametrize("status", [307, 404, 500])
+async def test_events_are_retried_in_order_and_redirects_are_not_followed(node, hook, status):
+    hook.status = status
+    await delete(node, "hook", "a", "b", "c")
+    await until(lambda: len(hook.requests) >= 3)
+    (queue,) = (await node.here("GetNotificationQueues"))["queues"]
+    assert queue["length"] == 3 and str(status) in queue["error"]
+    page = metrics_text(node.context, MetricSources(1, None))
+    assert 'garage_lite_notifications_queued{target="hook"} 3' in page
+    hook.status = 200
+    await until(lambda: not node.context.storage.events.state().spans)
+    assert [key for _, key in hook.events] == ["a", "b", "c"]
+    assert {request[:2] for request in hook.requests} == {("/secret-path", "Bearer t0ken")}
+    await delete(node, "hook", "d")
+    await until(lambda: len(hook.events) == 4)
+
+
+async def test_a_target_that_hangs_delays_no_other_and_can_be_replaced(node, hook):
+    with receiver() as stuck:
+        stuck.responding.clear()
+        await connect(node, "stuck", stuck.url)
+        await delete(node, "stuck", "x")
+        await until(lambda: stuck.requests)
+        await delete(node, "hook", "a")
+        await until(lambda: hook.events)
+        assert not node.context.storage.events.failed
+        await node.do("SetNotificationTarget", {"name": "stuck", "url": hook.url})
+        await delete(node, "stuck", "y")
+    await until(lambda: len(hook.events) == 2)
+    assert hook.requests[-1][1] is None, "the old token must not go to the new URL"
+
+
+async def test_a_delivery_times_out(node, hook, monkeypatch):
+    assert await node.do("TestNotificationTarget", {"name": "hook"}) == {"error": None}
+    assert hook.requests[0][2]["Event"] == "s3:TestEvent"
+    monkeypatch.setattr(webhook, "SEND_SECONDS", 0.05)
+    hook.responding.clear()
+    assert "does not answer" in (await node.do("TestNotificationTarget", {"name": "hook"}))["error"]
+
+
+async def test_deleting_a_target_drops_its_events_and_raises_an_alert(node, hook):
+    hook.status = 500
+    await delete(node, "hook", "a", "b")
+    assert (await observe(node.context)).notification_lags[0][0] == "hook"
+    assert "in use" in (await node.refused("DeleteNotificationTarget", {"name": "hook"})).message
+    bucket = node.context.catalog.resolve("hook").id.hex()
+    await node.do("RemoveNotificationRule", {"bucketId": bucket, "id": "r"})
+    await node.do("DeleteNotificationTarget", {"name": "hook"})
+    await until(lambda: not node.context.storage.events.state().spans)
+    found = {each.kind: each.detail for each in conditions(await observe(node.context))}
+    assert found[ConditionKind.NOTIFICATIONS_DROPPED]["count"] == 2
+
+
+def test_only_late_queues_raise_an_alert():
+    (late,) = conditions(Observations("a", 1, (), notification_lags=(("new", 299), ("old", 300))))
+    assert (late.kind, late.detail["targets"]) == (ConditionKind.NOTIFICATIONS_LATE, "old")
+
+
+async def test_secrets_are_not_returned_and_bad_targets_change_nothing(node, hook):
+    before = await node.do("ListNotificationTargets")
+    assert "t0ken" not in json.dumps(before) and "secret-path" not in json.dumps(before)
+    for bad in (
+        {"name": "a:b"},
+        {"url": "ftp://127.0.0.1/"},
+        {"url": "http://127.0.0.1:99999/"},
+        {"url": "http://"},
+        {"url": hook.url + "a" * 1024},
+        {"token": "two\nlines"},
+        {"url": hook.url.replace("//", "//user:password@"), "token": "both"},
+    ):
+        error = await node.refused("SetNotificationTarget", {"name": "hook", "url": hook.url} | bad)
+        assert error.status == 400, bad
+    assert await node.do("ListNotificationTargets") == before
+    for number in range(15):
+        await node.do("SetNotificationTarget", {"name": f"t{number}", "url": hook.url})
+    error = await node.refused("SetNotificationTarget", {"name": "more", "url": hook.url})
+    assert "at most 16" in error.message
