@@ -16,6 +16,7 @@ from typing import Final
 
 from garage_lite.config import Config
 from garage_lite.core.block.pack_format import PACK_BYTES
+from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
@@ -323,8 +324,9 @@ def build_tables(
     replica.object_written = version_cache.invalidate
     single = SingleNodeTables(replica, layout, clock)
     many = QuorumTables(replica, layout, quorum, registers, timestamps, clock, entropy, pull_layout)
+    time = AgreedTime(cluster, layout, clock)
     return TableCoordinator(
-        replica, layout, cluster, timestamps, single, many, rows, settings, version_cache
+        replica, layout, cluster, timestamps, single, many, rows, settings, version_cache, time
     )
 
 

@@ -239,6 +239,9 @@ class RegisterRules(NamedTuple):
     carried: Callable[[QuorumState], Rows]
     """Selects the divergent rows that an accept must carry: those that the decision was based
     on."""
+    is_tracked: Callable[[bytes], bool] = lambda name: False
+    """Whether the note of this name makes acceptors report a row. Such a note must reach every
+    replica that learns a later ballot."""
 
 
 def combine_promises(promises: Sequence[Promise], merge: Merge) -> QuorumState:
@@ -475,7 +478,7 @@ def settle_steps(next_ballot: Callable[[Ballot], Ballot], rules: RegisterRules) 
             if known.undecided is None and (cancelled is None or known.ended is not None):
                 carry = rules.carried(known)
                 if known.ended is not None or carry:
-                    yield Learn(previously_chosen(known, carry))
+                    yield Learn(previously_chosen(known, carry, rules))
                 return
             # A replica outside this quorum may still hold a void proposal, so end that one too.
             proposal = known.undecided or NOTHING
@@ -507,10 +510,11 @@ def recovery_accept(
     return Accept(ballot, proposal, rules.carried(known), known.notes)
 
 
-def previously_chosen(known: QuorumState, carry: Rows) -> Chosen:
+def previously_chosen(known: QuorumState, carry: Rows, rules: RegisterRules) -> Chosen:
     """Return the previously chosen value, for the replicas that have not learned it."""
     ended = known.ended or NOTHING
-    return Chosen(known.newest, ended.rows + carry, names_of(ended))
+    tracked = filter(rules.is_tracked, known.notes)
+    return Chosen(known.newest, ended.rows + carry, (*names_of(ended), *tracked))
 
 
 def chosen_for_other(proposal: Proposal, ballot: Ballot) -> Chosen:

@@ -14,6 +14,8 @@ from typing import Any, Final
 from garage_lite.cli.export.paths import key_text
 from garage_lite.cli.export.source import BucketFacts, Entry
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
+from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
+from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
 from garage_lite.core.model.tags import from_attributes, from_document
 from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
@@ -79,6 +81,11 @@ def object_record(entry: Entry) -> Record:
         short = name.removeprefix(_USER_METADATA)
         group[short] = f"{group[short]},{value}" if short in group else value
     encryption = version.meta.encryption
+    retention, legal_hold = lock_of(version.attributes)
+    if retention is not None:
+        record["retention"] = {"mode": retention.mode.value, "until": retention.until_text}
+    if legal_hold is not None:
+        record["legalHold"] = legal_hold
     return record | {
         "etag": version.etag_text,
         "headers": headers,
@@ -133,4 +140,5 @@ def _settings(bucket: Bucket) -> Record:
         "tags": dict(from_document(bucket.tags.value)),
         "policy": None if bucket.policy.value is None else bucket.policy.value["text"],
         "acl": bucket.acl.value,
+        "objectLock": bucket.documents.get(LOCK_DOCUMENT),
     }

@@ -5,6 +5,7 @@ anti-entropy. The package must not know about HTTP or S3 requests.
     fan_out       sends a request to all replicas and collects their responses, for K2V
     throttle      rate limit for background traffic
     timestamps    this node's hybrid clock timestamps, kept increasing across restarts
+    agreed_time   whether a moment has passed on a majority of the nodes
     layout/       this node's copy of the layout, its election and its gossip
     table/        coordinator and replica service for rows, including Paxos
     sync/         anti-entropy, tombstone collection and recovery

@@ -23,6 +23,7 @@ from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.block_lists import PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
+from garage_lite.core.model.object_lock.retention import NO_LOCK, VersionLock, with_initial_lock
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
     Checksum,
@@ -94,6 +95,8 @@ class CopyRequest:
     guard: WriteCondition | None = None
     tags: Tags | None = None
     """None keeps the source's tags."""
+    lock: VersionLock = NO_LOCK
+    """The lock of the copy. That of the source is never inherited."""
     sse_s3: bool = False
     """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
     any_size: bool = False
@@ -368,9 +371,8 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
 
 
 def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
-    return initial_attributes(
-        from_attributes(source.attributes) if request.tags is None else request.tags
-    )
+    tags = from_attributes(source.attributes) if request.tags is None else request.tags
+    return with_initial_lock(initial_attributes(tags), request.lock)
 
 
 async def _blocks_of(

@@ -14,6 +14,12 @@ must not lose the version that it was based on in this way. If that version does
 `order_final`, the chosen proposal therefore sets the flag and leaves a note for the writer. A
 rejected conditional write proposes an empty value for this purpose.
 
+Updates of a version (Object Lock). The row may lie far below the current version, where a promise
+does not report it and an accept does not carry it. A later proposal could then replace the update
+on the acceptors that have not learned it, and a third quorum would miss it. The name of an update
+therefore contains its row's name and always leaves a note. Acceptors report the rows that their
+notes name, and the next accept carries them.
+
 Global names. The register of a name is its alias row. Every change goes through Paxos and gets a
 higher timestamp than the value it was decided on, and the merge keeps the newest value. Of all
 proposals, only the chosen one can therefore be the newest. A replica returns the target bucket's
@@ -66,6 +72,9 @@ _PLAIN_SUCCESSORS: Final = 0x7FFF
 CasFunction = Callable[[Sequence[ObjectVersion], ObjectVersion], None]
 """The condition of a compare-and-set. It receives the live versions (newest first) and the proposed
 version, and raises a CallerError to reject the write."""
+VersionUpdate = Callable[[Sequence[ObjectVersion], ObjectVersion], ObjectVersion | None]
+"""Receives the live versions and one of them, and returns that version changed, or None to leave
+it. The result must win the merge with the stored row. Raises a CallerError to reject the change."""
 
 
 def name_of(row_key: bytes) -> bytes:
@@ -193,13 +202,64 @@ def remove_version(
     return change
 
 
+def update_name(row: bytes, token: bytes) -> bytes:
+    """Return the proposal name for an update of `row`. `token` is random, of a timestamp's size."""
+    return token + name_of(row)
+
+
+def is_update(name: bytes) -> bool:
+    return len(name) == 2 * TIMESTAMP_BYTES
+
+
+def updated_rows(prefix: bytes, names: Iterable[bytes]) -> list[bytes]:
+    """Return the keys of the rows that the updates among these proposal names changed."""
+    return sorted({prefix + name_of(name) for name in names if is_update(name)})
+
+
+def updated_version(
+    versions: list[ObjectVersion], row: bytes, update: VersionUpdate
+) -> ObjectVersion | None:
+    """Return the result of `update` for the version in `row`, or None if that is not live."""
+    alive, stamp = live_versions(versions), timestamp_of(row)
+    return next((update(alive, one) for one in alive if one.timestamp == stamp), None)
+
+
+def update_version(
+    row: bytes, name: bytes, update: VersionUpdate
+) -> ChangeFunction[ObjectVersion | CallerError | None]:
+    """Return the change function that applies `update` to the version in `row`.
+
+    `name` comes from `update_name`, and the promises must include the row.
+    """
+    proposed: list[ObjectVersion] = []
+
+    def change(known: QuorumState, _: Ballot) -> PaxosResult[ObjectVersion | CallerError | None]:
+        if name in known.notes:
+            return PaxosResult(proposed[-1], chosen=True)
+        try:
+            version = updated_version(versions_in(known.rows), row, update)
+        except CallerError as refusal:
+            return PaxosResult(refusal)
+        if version is None:
+            return PaxosResult(None)
+        proposed[:] = [version]
+        rows = {row: version.encode()}
+        if not version.removed:  # A replica that missed the version needs its data too.
+            rows |= {key: known.rows[key] for key in inline_rows(rows) if key in known.rows}
+        return PaxosResult(version, Proposal(name, tuple(rows.items()), (name,)))
+
+    return change
+
+
 def undecided_rows(register: bytes, proposal: Proposal) -> list[bytes]:
     """Return the key of the UNDECIDED row that marks the accepted proposal, unless it is empty."""
     if proposal.rows:
         key, value = proposal.rows[0]
-        if table_of(key) == Table.OBJECT and ObjectVersion.decode(timestamp_of(key), value).removed:
-            # Readers already know the removed row. Sort the marker above all versions so that they
-            # notice it.
+        if table_of(key) == Table.OBJECT and (
+            is_update(proposal.name) or ObjectVersion.decode(timestamp_of(key), value).removed
+        ):
+            # Readers already know the row. Sort the marker above all versions so that they notice
+            # it.
             return [undecided_row(register + bytes(TIMESTAMP_BYTES))]
         return [undecided_row(key)]
     # The proposal only finalizes other writes. Sort its marker below all versions.
@@ -278,13 +338,14 @@ def current_row(
 def rows_to_carry(known: QuorumState) -> Rows:
     """Return the rows that an accept must carry: the current version and any newer rows.
 
-    Older rows do not affect the decision.
+    Older rows do not affect the decision, but those that were updated are carried too.
     """
     newest = live_versions(versions_in(known.rows))[:1]
+    updated = set(updated_rows(b"", known.notes))
     rows = {}
     for key in known.divergent:
-        if table_of(key) == Table.OBJECT and not (
-            newest and timestamp_of(key) < newest[0].timestamp
+        if table_of(key) == Table.OBJECT and (
+            not newest or timestamp_of(key) >= newest[0].timestamp or name_of(key) in updated
         ):
             rows[key] = known.rows[key]
     for inline in list(inline_rows(rows)):
@@ -293,7 +354,7 @@ def rows_to_carry(known: QuorumState) -> Rows:
     return tuple(sorted(rows.items()))
 
 
-VERSION_RULES: Final = RegisterRules(merge_rows, rows_to_carry)
+VERSION_RULES: Final = RegisterRules(merge_rows, rows_to_carry, is_update)
 """Rules for registers that hold the versions of one object key."""
 
 

@@ -73,6 +73,9 @@ class PreconditionKind(IntEnum):
     """The bucket is not deleted, and a given deletion attempt is in none of the given phases.
     `Precondition.value` is the attempt's id followed by one byte per phase. Fails with NoSuchBucket
     or OperationAborted."""
+    VERSION_INCLUDED = 11
+    """Always holds, and makes an acceptor include this object row in its promise. A node that does
+    not know Object Lock rejects the request."""
 
 
 _NOT_COMMITTED_KINDS: Final = (
@@ -107,7 +110,7 @@ def check_all(checks: Sequence[Precondition], view: View, *, single_node: bool) 
         elif check.kind is PreconditionKind.NO_PART_LISTS:
             if any(any(values) for _, values in view.scan(check.key, after_prefix(check.key))):
                 raise NoSuchUpload
-        else:
+        elif check.kind is not PreconditionKind.VERSION_INCLUDED:
             _check_row(check, view.get(check.key), single_node)
         if not single_node and check.kind in _NOT_COMMITTED_KINDS and is_undecided(check.key, view):
             raise Undecided
@@ -235,6 +238,10 @@ def _versioning_known(bucket: BucketId, known_us: int) -> Precondition:
     return Precondition(
         PreconditionKind.VERSIONING_KNOWN, bucket_state_row(bucket), known_us.to_bytes(8, "big")
     )
+
+
+def version_included(row: bytes) -> Precondition:
+    return Precondition(PreconditionKind.VERSION_INCLUDED, row)
 
 
 def parts_not_replaced(prefix: bytes, part_rows: Iterable[bytes]) -> Precondition:

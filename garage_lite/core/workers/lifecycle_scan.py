@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, NoSuchUpload
-from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     Calendar,
@@ -50,7 +49,6 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.tasks import map_bounded
 
@@ -69,43 +67,34 @@ async def expire_current(
 
 
 async def remove_noncurrent(
-    tables: TableCoordinator, bucket: BucketId, key: bytes, expired: Iterable[ObjectVersion]
+    store: LifecycleServices, bucket: Bucket, key: bytes, expired: Iterable[ObjectVersion]
 ) -> int:
     """Permanently delete the given versions of a key, and return the number deleted.
 
-    A version is deleted only if it still exists, is noncurrent, and has the same tags.
+    A version is deleted only if it still exists, is noncurrent, has the same tags and is not
+    locked.
     """
-    prefix = object_prefix(bucket, key)
+    prefix = object_prefix(bucket.id, key)
     wanted = {version.timestamp: version.attributes for version in expired}
-    rows = await tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
-    hidden = live_versions(decode_versions(rows))[1:]
-    gone = [version for version in hidden if wanted.get(version.timestamp) == version.attributes]
-    await _remove(tables, prefix, gone)
-    return len(gone)
+
+    def is_expired(alive: Sequence[ObjectVersion], version: ObjectVersion) -> bool:
+        return version is not alive[0] and wanted.get(version.timestamp) == version.attributes
+
+    rows = await store.tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
+    alive = live_versions(decode_versions(rows))
+    gone = [version for version in alive if is_expired(alive, version)]
+    return await store.objects.remove_expired(bucket, key, gone, is_expired)
 
 
 async def remove_lone_marker(
-    tables: TableCoordinator, bucket: BucketId, key: bytes, stamp: VersionTimestamp
-) -> bool:
-    """Remove a delete marker if it is the key's only live version. Return whether it was
-    removed."""
-    prefix = object_prefix(bucket, key)
-    alive = live_versions(decode_versions(await tables.with_prefix(prefix)))
+    store: LifecycleServices, bucket: Bucket, key: bytes, stamp: VersionTimestamp
+) -> int:
+    """Remove a delete marker if it is the key's only live version. Return 1 if it was removed."""
+    rows = await store.tables.with_prefix(object_prefix(bucket.id, key))
+    alive = live_versions(decode_versions(rows))
     if len(alive) != 1 or alive[0].timestamp != stamp or alive[0].has_data:
-        return False
-    await _remove(tables, prefix, alive)
-    return True
-
-
-async def _remove(
-    tables: TableCoordinator, prefix: bytes, versions: Sequence[ObjectVersion]
-) -> None:
-    changes = [
-        Update(object_row(prefix, version.timestamp), version.as_removed().encode())
-        for version in versions
-    ]
-    if changes:
-        await tables.write(changes, deletes_only=True, new=False)
+        return 0
+    return await store.objects.remove_expired(bucket, key, alive, lambda now, _: len(now) == 1)
 
 
 STEP_ROWS: Final = 1000
@@ -270,7 +259,7 @@ class LifecycleScan:
         return count
 
     async def _remove_noncurrent(self, key: bytes, expired: Sequence[ObjectVersion]) -> int:
-        count = await remove_noncurrent(self._store.tables, self._bucket.id, key, expired)
+        count = await remove_noncurrent(self._store, self._bucket, key, expired)
         if count and rules_of(self._bucket):
             if count < len(expired):
                 prefix = object_prefix(self._bucket.id, key)
@@ -282,12 +271,12 @@ class LifecycleScan:
             await self._store.objects.report_expired(self._bucket, key, ids)
         return count
 
-    async def _remove_marker(self, key: bytes, stamp: VersionTimestamp) -> bool:
+    async def _remove_marker(self, key: bytes, stamp: VersionTimestamp) -> int:
         tables, bucket = self._store.tables, self._bucket
         # Only the marker's row says whether its version id is "null".
         prefix = object_prefix(bucket.id, key)
         row = await tables.get(object_row(prefix, stamp)) if rules_of(bucket) else None
-        gone = await remove_lone_marker(tables, bucket.id, key, stamp)
+        gone = await remove_lone_marker(self._store, bucket, key, stamp)
         if gone and row:
             marker = ObjectVersion.decode(stamp, row)
             await self._store.objects.report_expired(bucket, key, [marker.version_id])

@@ -36,6 +36,7 @@ from garage_lite.web.s3.handlers import (
     website,
 )
 from garage_lite.web.s3.handlers.encryption import bucket_default
+from garage_lite.web.s3.handlers.object_lock import operations as object_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
@@ -80,6 +81,9 @@ HANDLERS: Final[dict[str, Handler]] = {
     "GetObject": get.get_object,
     "GetObjectAttributes": get.get_object_attributes,
     "GetObjectAcl": buckets.get_object_acl,
+    "GetObjectLegalHold": object_lock.get_legal_hold,
+    "GetObjectLockConfiguration": object_lock.get_configuration,
+    "GetObjectRetention": object_lock.get_retention,
     "GetObjectTagging": tagging.get_object_tagging,
     "HeadBucket": buckets.head_bucket,
     "HeadObject": get.head_object,
@@ -101,6 +105,9 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PutBucketWebsite": website.put_bucket_website,
     "PutObject": put.put_object,
     "PutObjectAcl": buckets.put_acl,
+    "PutObjectLegalHold": object_lock.put_legal_hold,
+    "PutObjectLockConfiguration": object_lock.put_configuration,
+    "PutObjectRetention": object_lock.put_retention,
     "PutObjectTagging": tagging.put_object_tagging,
     "UploadPart": multipart.upload_part,
     "UploadPartCopy": copy.upload_part_copy,

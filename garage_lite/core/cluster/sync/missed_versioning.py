@@ -2,7 +2,8 @@
 
 Versioning can be enabled without a dead node once that node is no longer a replica. If the node
 returns, it hands over its rows. They may include a failed write that replaces a null version, which
-must not take effect any more (see core/store/catalog/versioning.py).
+must not take effect any more (see core/store/catalog/versioning.py). If Object Lock was enabled,
+the same holds for its failed removals of any version.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Final
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import BucketState
+from garage_lite.core.model.object_lock.configuration import is_permanent
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -39,7 +41,20 @@ async def drop_outdated_writes(tables: TableCoordinator, partition: int) -> None
         if key == enabling_row(bucket_of(key)):
             own = BucketState.decode(tables.durable().get(key) or BucketState().encode())
             if own.merge(BucketState.decode(value)) != own:
+                if is_permanent(BucketState.decode(value).versioning):
+                    await _drop_removals(tables, bucket_of(key))
                 await _drop_in_bucket(tables, bucket_of(key))
+
+
+async def _drop_removals(tables: TableCoordinator, bucket: BucketId) -> None:
+    start, end = in_bucket(Table.OBJECT, bucket), after_prefix(in_bucket(Table.OBJECT, bucket))
+    while page := _local_page(tables, start, end):
+        await tables.rows.drop_equal(
+            (key, value)
+            for key, value in page
+            if ObjectVersion.decode(timestamp_of(key), value).removed
+        )
+        start = page[-1][0] + b"\x00"
 
 
 async def _drop_in_bucket(tables: TableCoordinator, bucket: BucketId) -> None:

@@ -18,6 +18,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
+from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table import single_node
 from garage_lite.core.cluster.table.quorum_io import Offered
@@ -93,7 +94,9 @@ class TableCoordinator:
         rows: RowService,
         settings: SettingsLease,
         version_cache: VersionCache,
+        agreed_time: AgreedTime,
     ) -> None:
+        self.agreed_time = agreed_time
         self._replica = replica
         self._layout = layout
         self._cluster = cluster

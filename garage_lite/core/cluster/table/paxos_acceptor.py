@@ -63,9 +63,9 @@ from garage_lite.core.paxos import (
     unpack_proposal,
 )
 from garage_lite.core.ports import Clock
-from garage_lite.core.table.cas import rows_of_name, undecided_rows
+from garage_lite.core.table.cas import rows_of_name, undecided_rows, updated_rows
 from garage_lite.core.table.fences import fence_against, fence_error
-from garage_lite.core.table.preconditions import Precondition, check_all
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind, check_all
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
 
@@ -146,7 +146,8 @@ class PaxosAcceptorService:
         await self._apply(changes, guard)
         if not states:
             return self.state(register).promised
-        return await self._promised(register, states[0], down_to)
+        included = [one.key for one in checks if one.kind is PreconditionKind.VERSION_INCLUDED]
+        return await self._promised(register, states[0], down_to, included)
 
     async def accept(
         self, register: bytes, request: Accept, checks: Sequence[Precondition] = ()
@@ -307,11 +308,15 @@ class PaxosAcceptorService:
         now_ms = self._clock.now_us() // 1000
         await self._replica.apply(changes, now_ms, guard, False, decided=decided)
 
-    async def _promised(self, register: bytes, state: Acceptor, down_to: bytes) -> Promised:
+    async def _promised(
+        self, register: bytes, state: Acceptor, down_to: bytes, included: list[bytes]
+    ) -> Promised:
         """Build the response. The durable rows are at least as new as when the promise was made."""
         covered_to = None
         if table_of(register) == Table.OBJECT:
-            response = await self._rows.read(ReadOp.VERSIONS, register, [], down_to, False)
+            named = [key for key in included if key.startswith(register)]
+            named += updated_rows(register, [state.proposal.name, *dict(state.notes)])
+            response = await self._rows.read(ReadOp.VERSIONS, register, named, down_to, False)
             rows, covered_to = dict(response.rows), response.covered_to
             for key in list(inline_rows(rows)):
                 content = self._replica.durable.get(key)

@@ -15,7 +15,15 @@ from garage_lite.core.errors import CallerError
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
 from garage_lite.core.paxos import Ballot, ChangeFunction, PaxosResult, QuorumState, Rows
-from garage_lite.core.table.cas import CasFunction, conditional_write, remove_version, successor_of
+from garage_lite.core.table.cas import (
+    CasFunction,
+    VersionUpdate,
+    conditional_write,
+    remove_version,
+    successor_of,
+    update_version,
+    updated_version,
+)
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Update
 
@@ -140,6 +148,33 @@ class RemoveVersion:
             )
 
         return change
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateVersion:
+    """Changes or removes one version, however old, based on its present state.
+
+    The result is the changed version, or None if it is not live or `update` left it. The checks of
+    the compare-and-set must contain `version_included`.
+    """
+
+    name: bytes
+    """The result of `update_name`."""
+    named: tuple[bytes]
+    update: VersionUpdate
+    deletes_only: bool
+    conditions: ClassVar[None] = None
+
+    def apply(
+        self, prefix: bytes, versions: list[ObjectVersion]
+    ) -> tuple[ObjectVersion | None, Sequence[Update]]:
+        version = updated_version(versions, self.named[0], self.update)
+        return version, [] if version is None else [Update(self.named[0], version.encode())]
+
+    def propose(
+        self, prefix: bytes, named: Versions
+    ) -> ChangeFunction[ObjectVersion | None | CallerError]:
+        return update_version(self.named[0], self.name, self.update)
 
 
 def removal_of(prefix: bytes, version: ObjectVersion) -> Update:

@@ -6,6 +6,7 @@ commit          finding the current version and committing a new one
 delete          batched deletion of keys and versions
 delete_events   the notification events of deletions
 attributes      mutable attributes of a version, such as tags
+lock/           enforcement of Object Lock
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks

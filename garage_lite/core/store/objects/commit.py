@@ -41,6 +41,8 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
 from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.object_lock.configuration import default_retention
+from garage_lite.core.model.object_lock.retention import with_default
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
@@ -327,7 +329,8 @@ async def commit_version(
 ) -> ObjectVersion:
     """Make `version`, which has a placeholder timestamp, current. It is durable on return.
 
-    The bucket's versioning state at commit time determines which older versions are superseded.
+    The bucket's versioning state at commit time determines which older versions are superseded. A
+    version without a retention gets the bucket's default.
 
     `companions` returns the rows to write with the version. `checks` are preconditions that every
     replica evaluates before it applies the write. A long write passes its own `commit` or `checks`.
@@ -345,6 +348,9 @@ async def commit_version(
         supersedes = SUPERSEDES_BY_VERSIONING[bucket.versioning.value]
         if version.supersedes is not supersedes or version.null is not bool(supersedes):
             version = version._replace(null=bool(supersedes), supersedes=supersedes)
+        if not supersedes and (default := default_retention(bucket)) is not None:
+            attributes = with_default(version.attributes, default, tables.agreed_time.latest_ms())
+            version = version._replace(attributes=attributes)
         required = (*checks, bucket_exists(bucket.id))
         if supersedes:
             required += (versioning_known(bucket),)

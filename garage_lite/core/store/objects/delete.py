@@ -5,12 +5,17 @@ It is a plain write (see `commit.py`), and one read finds the newest timestamps 
 single node omits the marker if the key has nothing to delete. A cluster writes it regardless, and
 garbage-collects it later. Deleting a version by id reads the version first, because its tombstone
 must record what it was. A conditional delete is a compare-and-set.
+
+In a bucket that may hold locks, every removal of a version is a compare-and-set too (see
+lock/changes.py). Elsewhere it requires that the bucket's versioning is unchanged, which fails
+once Object Lock is being enabled.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -22,11 +27,13 @@ from garage_lite.core.cluster.table.version_changes import (
 )
 from garage_lite.core.errors import (
     CallerError,
+    ObjectLocked,
     PreconditionFailed,
     VersioningChanged,
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     TIMESTAMP_BYTES,
@@ -43,11 +50,13 @@ from garage_lite.core.store.objects.commit import (
     version_row_keys,
     was_stored,
 )
+from garage_lite.core.store.objects.lock.changes import remove_unless_locked
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import rewritten_timestamp
 from garage_lite.core.table.preconditions import Precondition, versioning_known
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 
 _BATCH_KEYS: Final = 64
 """Keys deleted per WAL record.
@@ -68,6 +77,8 @@ class DeleteKey(NamedTuple):
     key: bytes
     version_id: str | None = None
     condition: WriteCondition | None = None
+    bypass: bool = False
+    """Whether a retention in governance mode is ignored."""
 
 
 class DeleteResult(NamedTuple):
@@ -108,6 +119,42 @@ async def delete_many(storage: Storage, bucket: Bucket, keys: Sequence[DeleteKey
 
     done = await asyncio.gather(*(in_turn(*one) for one in enumerate(batches)))
     return [result for results in done for result in results]
+
+
+async def remove_expired(
+    storage: Storage,
+    bucket: Bucket,
+    key: bytes,
+    versions: Sequence[ObjectVersion],
+    is_expired: Callable[[Versions, ObjectVersion], bool],
+) -> int:
+    """Remove versions that a read found, except those that are locked, and return their number.
+
+    If the bucket may hold locks, each is checked again by `is_expired(live versions, version)`.
+    """
+    prefix = object_prefix(bucket.id, key)
+    if await _remove_plainly(storage, bucket, [removal_of(prefix, one) for one in versions]):
+        return len(versions)
+    removed = 0
+    for version in versions:
+        with suppress(ObjectLocked):
+            removed += await remove_unless_locked(storage, prefix, version, is_expired)
+    return removed
+
+
+async def _remove_plainly(storage: Storage, bucket: Bucket, removals: list[Update]) -> bool:
+    """Write the removals. Return False instead if the bucket turns out to need lock checks."""
+    tables, is_retry = storage.tables, False
+    while removals and not may_hold_locks(bucket):
+        try:
+            checks = [versioning_known(bucket)]
+            await tables.write(removals, checks=checks, deletes_only=True, new=False)
+            return True
+        except VersioningChanged:
+            if is_retry:
+                raise
+        bucket, is_retry = await reload_versioning(tables, bucket), True
+    return not removals
 
 
 class _Deletion:
@@ -161,14 +208,15 @@ class _Deletion:
         """Delete a batch of keys.
 
         All deletions by version id form one write, and all markers form a second, concurrent write.
-        Conditional deletes are decided key by key.
+        Conditional deletes, and those that a lock may forbid, are decided key by key.
         """
         results: Results = [_EMPTY_RESULT] * len(keys)
         current: list[tuple[int, bytes]] = []
         named: list[tuple[int, DeleteKey]] = []
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
-            if wanted.condition is not None:
+            needs_check = wanted.version_id is not None and may_hold_locks(self._bucket)
+            if wanted.condition is not None or needs_check:
                 conditional.append(self._delete_if(index, wanted, results))
             elif wanted.version_id is not None:
                 named.append((index, wanted))
@@ -251,6 +299,8 @@ class _Deletion:
             async with self._lookups:
                 if wanted.version_id is None:
                     results[index] = await self._add_marker_if(prefix, wanted)
+                elif may_hold_locks(self._bucket):
+                    results[index] = await self._remove_unlocked(prefix, wanted, wanted.version_id)
                 else:
                     results[index] = await self._remove_if(prefix, wanted, wanted.version_id)
         except VersioningChanged:
@@ -278,7 +328,26 @@ class _Deletion:
 
         name = self._storage.entropy.token(TIMESTAMP_BYTES)
         function = RemoveVersion(name, version_row_keys(prefix, version_id), choose)
-        return _result_for_removal(version_id, await self._tables.compare_and_set(prefix, function))
+        checks = [versioning_known(self._bucket)]
+        removed = await self._tables.compare_and_set(prefix, function, checks)
+        return _result_for_removal(version_id, removed)
+
+    async def _remove_unlocked(
+        self, prefix: bytes, wanted: DeleteKey, version_id: str
+    ) -> DeleteResult:
+        def is_wanted(alive: Versions, version: ObjectVersion) -> bool:
+            self._check(wanted, alive)
+            return True
+
+        rows = await self._tables.versions(prefix, version_row_keys(prefix, version_id))
+        alive = live_versions(decode_versions(rows))
+        self._check(wanted, alive)
+        found = version_by_id(alive, version_id)
+        if found is not None:
+            await remove_unless_locked(
+                self._storage, prefix, found, is_wanted, bypass=wanted.bypass
+            )
+        return _result_for_removal(version_id, found)
 
     async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
         """Delete versions by id, in one write."""
@@ -294,10 +363,11 @@ class _Deletion:
             results[index] = _result_for_removal(version_id, version)
             if version is not None:
                 changes.append(removal_of(prefix, version))
-        if changes:
-            await self._tables.write(changes, deletes_only=True, new=False)
-        else:
+        if not changes:
             await self._tables.barrier()
+        elif not await _remove_plainly(self._storage, self._bucket, changes):
+            now = await self._with_current_versioning()
+            await asyncio.gather(*(now._delete_if(*one, results) for one in keys))
 
     async def _look_up(self, targets: list[tuple[bytes, list[bytes]]]) -> list[Rows]:
         """Return the rows for each object prefix and its result of `version_row_keys`."""

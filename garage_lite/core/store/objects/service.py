@@ -6,13 +6,15 @@ A small object is one write of two rows. A larger object is streamed through a `
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import Any
 
+from garage_lite.core.cluster.table.version_changes import Versions
 from garage_lite.core.errors import CallerError, NoSuchKey
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName, rules_of
+from garage_lite.core.model.object_lock.retention import Retention
 from garage_lite.core.model.objects import (
     Checksum,
     Encryption,
@@ -34,8 +36,14 @@ from garage_lite.core.store.objects.commit import (
     placeholder_timestamp,
     read_counters,
 )
-from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult, delete_many
+from garage_lite.core.store.objects.delete import (
+    DeleteKey,
+    DeleteResult,
+    delete_many,
+    remove_expired,
+)
 from garage_lite.core.store.objects.delete_events import deletion_events
+from garage_lite.core.store.objects.lock import changes as object_lock
 from garage_lite.core.store.objects.reader import (
     ByteStream,
     PartAtOffset,
@@ -297,7 +305,44 @@ class Objects:
         """Set an attribute of a version. See `attributes.set_attribute`."""
         return await set_attribute(self._tables, bucket, key, version_id, name, value)
 
+    # --- Object Lock
+
+    async def set_retention(
+        self,
+        bucket: Bucket,
+        key: bytes,
+        version_id: str | None,
+        retention: Retention | None,
+        *,
+        bypass: bool = False,
+    ) -> ObjectVersion:
+        """Set or remove the retention of the current or the given version, and return the version.
+
+        `bypass` allows any change of a retention in governance mode. Raises ObjectLocked,
+        NotAllowedHere (the bucket has no lock), InvalidArgument (the date has passed), and the
+        errors of `head` and `TableCoordinator.compare_and_set`.
+        """
+        return await object_lock.set_retention(
+            self._storage, bucket, key, version_id, retention, bypass
+        )
+
+    async def set_legal_hold(
+        self, bucket: Bucket, key: bytes, version_id: str | None, is_on: bool
+    ) -> ObjectVersion:
+        """Place or remove a legal hold, like `set_retention`."""
+        return await object_lock.set_legal_hold(self._storage, bucket, key, version_id, is_on)
+
     # --- delete
+
+    async def remove_expired(
+        self,
+        bucket: Bucket,
+        key: bytes,
+        versions: Sequence[ObjectVersion],
+        is_expired: Callable[[Versions, ObjectVersion], bool],
+    ) -> int:
+        """Remove versions for a lifecycle rule. See `delete.remove_expired`."""
+        return await remove_expired(self._storage, bucket, key, versions, is_expired)
 
     async def delete(
         self,
@@ -305,14 +350,16 @@ class Objects:
         key: bytes,
         version_id: str | None = None,
         condition: WriteCondition | None = None,
+        *,
+        bypass: bool = False,
     ) -> DeleteResult:
         """Delete the current version, or permanently delete the given version.
 
         In a versioned bucket, deleting the current version adds a delete marker. Deleting something
         that does not exist is not an error. Raises PreconditionFailed or NoSuchKey if a condition
-        does not hold.
+        does not hold, and ObjectLocked. `bypass` ignores a retention in governance mode.
         """
-        (result,) = await self.delete_many(bucket, [DeleteKey(key, version_id, condition)])
+        (result,) = await self.delete_many(bucket, [DeleteKey(key, version_id, condition, bypass)])
         if isinstance(result, CallerError):
             raise result
         return result

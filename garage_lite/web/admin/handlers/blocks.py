@@ -6,12 +6,14 @@ import asyncio
 from typing import Any, Final
 
 from garage_lite.core.block.refcount import Reference, block_refs_prefix, references
-from garage_lite.core.errors import NoSuchUpload
+from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, ObjectLocked
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.model.block_lists import BlockRef
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.rowkeys import Table, block_of, block_ref_row
 from garage_lite.core.store.objects.block_users import BlockUser, ObjectUser, UploadUser, users_of
 from garage_lite.core.store.objects.delete import DeleteKey, delete_many
+from garage_lite.core.store.objects.lock.changes import check_removable
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -89,6 +91,8 @@ async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
         0,
     )
     for block in blocks:
+        await _refuse_locked(context, block)
+    for block in blocks:
         for one in await _users(context, block):
             if not one.reference.deleted:
                 await _purge(context, block, one, counts)
@@ -98,15 +102,37 @@ async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
     return counts
 
 
+async def _refuse_locked(context: AdminContext, block: BlockHash) -> None:
+    """Raise a bad request if a locked version uses the block, before anything is purged."""
+    for one in await _users(context, block):
+        if isinstance(one.user, ObjectUser) and not one.reference.deleted:
+            try:
+                await check_removable(context.storage, one.user.version)
+            except ObjectLocked as locked:
+                raise bad_request(
+                    f"Nothing was purged: block {block.hex()[:16]} belongs to the locked object"
+                    f" {one.user.key.decode(errors='replace')!r}. {locked.message}"
+                ) from None
+
+
+def _may_be_locked(context: AdminContext, one: BlockUser) -> bool:
+    try:
+        return may_hold_locks(context.catalog.bucket_by_id(one.reference.bucket))
+    except NoSuchBucket:
+        return False
+
+
 async def _purge(
     context: AdminContext, block: BlockHash, one: BlockUser, counts: dict[str, int]
 ) -> None:
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
         bucket = context.catalog.bucket_by_id(one.reference.bucket)
-        await delete_many(
+        (result,) = await delete_many(
             context.storage, bucket, [DeleteKey(one.user.key, one.user.version.version_id)]
         )
+        if isinstance(result, CallerError):
+            raise result
         counts["versionsDeleted"] += 1
         counts["objectsDeleted"] += 1
     elif isinstance(one.user, UploadUser) and one.user.open:
@@ -115,6 +141,8 @@ async def _purge(
         except NoSuchUpload:
             return
         counts["uploadsDeleted"] += 1
+    elif _may_be_locked(context, one):
+        return  # The reference may belong to a locked version that is being written.
     row = BlockRef(one.reference.bucket, deleted=True).encode()
     await tables.write([Update(block_ref_row(block, one.reference.data), row)], deletes_only=True)
     counts["blockRefsPurged"] += 1

@@ -14,6 +14,7 @@ from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.buckets import Setting
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.handlers.object_lock.headers import creates_with_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date
@@ -88,6 +89,7 @@ _IDEMPOTENT_CREATE_REGION: Final = "us-east-1"
 async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     """Create a bucket under a free global name, and give the key all permissions on it."""
     check_supported_headers(request.headers)
+    object_lock = creates_with_lock(request)
     body = await request.body.read_all(XML_BYTES_MAX)
     region = context.settings.region
     settings: dict[Setting, Any] = {}
@@ -106,9 +108,12 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
             settings["tags"] = document(checked(read_tags(tags), BUCKET_TAGS_MAX)) or None
     assert request.bucket_name is not None
     try:
-        new = await context.buckets.create_by_key(request.bucket_name, request.access_key.id)
+        new = await context.buckets.create_by_key(
+            request.bucket_name, request.access_key.id, object_lock=object_lock
+        )
     except BucketAlreadyOwned:
-        if region != _IDEMPOTENT_CREATE_REGION:
+        # A success would claim that the existing bucket has the lock.
+        if region != _IDEMPOTENT_CREATE_REGION or object_lock:
             raise
     else:
         if settings:

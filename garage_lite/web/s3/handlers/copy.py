@@ -14,6 +14,7 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.permissions import check_owner, check_permission
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
+from garage_lite.web.s3.handlers.object_lock.headers import requested_lock
 from garage_lite.web.s3.handlers.put import require_whole_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -57,6 +58,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         sse_s3=wants_sse_s3(request.headers),
         guard=write_condition(request.header),
         tags=tags,
+        lock=requested_lock(context, request, request.headers),
     )
     with _source_errors(copy.source):
         version, source = await context.copies.copy_object(copy)

@@ -13,6 +13,7 @@ from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.object_lock.headers import lock_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
@@ -50,6 +51,8 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     if not request.query and ORDINARY_HEADERS.issuperset(request.headers):
         version = await _find(context, request, None)
         reply = HttpResponse(200, object_headers(version, checksum=_wants_checksum(request)))
+        if version.attributes.entries:
+            reply.headers += lock_headers(request, version)
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
         await attach_content(reply, context.objects, request.bucket.id, version, 0, version.size)
         return reply
@@ -57,6 +60,8 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, secret)
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
+    if version.attributes.entries:
+        reply.headers += lock_headers(request, version)
     if reply.status in (200, 206):
         await attach_content(reply, context.objects, request.bucket.id, version, start, end, secret)
     return reply
@@ -66,6 +71,8 @@ async def head_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, customer_key(request.header))
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
+    if version.attributes.entries:
+        reply.headers += lock_headers(request, version)
     reply.length = end - start
     return reply
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from garage_lite.core.errors import BadDigest
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
+from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import Checksum, ChecksumType
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
@@ -21,6 +22,7 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
+from garage_lite.web.s3.handlers.object_lock.headers import requested_lock
 from garage_lite.web.s3.handlers.put import require_length
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -62,7 +64,10 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             sse_s3=wants_sse_s3(request.headers),
             checksum_algorithm=algorithm,
             checksum_type=kind,
-            attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+            attributes=with_initial_lock(
+                initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                requested_lock(context, request, request.headers),
+            ),
         )
     )
     headers = []

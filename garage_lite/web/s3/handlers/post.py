@@ -14,6 +14,7 @@ from urllib.parse import urlencode, urlsplit, urlunsplit
 
 from garage_lite.core.errors import EntityTooSmall
 from garage_lite.core.model.notifications.rules import EventName
+from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, initial_attributes
 from garage_lite.core.store.objects.requests import PutRequest
@@ -25,6 +26,7 @@ from garage_lite.web.s3.body.form_data import FormReader, boundary_of
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.object_lock.headers import requested_lock
 from garage_lite.web.s3.handlers.put import require_length, version_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -178,7 +180,9 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             customer_key=customer_key(headers.get),
             sse_s3=wants_sse_s3(headers),
             guard=write_condition(headers.get),
-            attributes=initial_attributes(tags),
+            attributes=with_initial_lock(
+                initial_attributes(tags), requested_lock(context, request, headers)
+            ),
         )
     )
     return _reply(context, request, version)

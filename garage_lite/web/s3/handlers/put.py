@@ -6,12 +6,14 @@ from typing import Final
 
 from garage_lite.core.errors import CallerError, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
+from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.object_lock.headers import may_bypass, requested_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (
@@ -75,7 +77,10 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
             customer_key=customer_key(request.header),
             sse_s3=wants_sse_s3(request.headers),
             guard=write_condition(request.header),
-            attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+            attributes=with_initial_lock(
+                initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                requested_lock(context, request, request.headers),
+            ),
         )
     version = await context.objects.put(put)
     headers = version_headers(version)
@@ -99,7 +104,9 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
     check_supported_headers(request.headers)
     condition = write_condition(request.header)
     version_id = request.query.get("versionId") or None
-    result = await context.objects.delete(request.bucket, request.key, version_id, condition)
+    result = await context.objects.delete(
+        request.bucket, request.key, version_id, condition, bypass=may_bypass(request, request.key)
+    )
     headers = []
     if result.version_id is not None:
         headers.append(("x-amz-version-id", result.version_id))
@@ -118,6 +125,7 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
         )
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
     fitting = [item for item in wanted if len(item.key) <= KEY_BYTES_MAX]
+    fitting = [item._replace(bypass=may_bypass(request, item.key)) for item in fitting]
     results = iter(await context.objects.delete_many(request.bucket, fitting))
     deleted, failed = [], []  # separate lists, in the order of the API's schema
     for item in wanted:

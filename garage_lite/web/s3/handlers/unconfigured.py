@@ -18,7 +18,6 @@ from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import xml_response
 
 _NO_CONFIGURATION: Final = ("NoSuchConfiguration", "The specified configuration does not exist.")
-_NO_LOCK: Final = ("InvalidRequest", "Bucket is missing Object Lock Configuration")
 
 ERRORS: Final = {
     "GetBucketAnalyticsConfiguration": _NO_CONFIGURATION,
@@ -33,12 +32,6 @@ ERRORS: Final = {
         "ReplicationConfigurationNotFoundError",
         "The replication configuration was not found",
     ),
-    "GetObjectLegalHold": _NO_LOCK,
-    "GetObjectLockConfiguration": (
-        "ObjectLockConfigurationNotFoundError",
-        "Object Lock configuration does not exist for this bucket",
-    ),
-    "GetObjectRetention": _NO_LOCK,
     "GetPublicAccessBlock": (
         "NoSuchPublicAccessBlockConfiguration",
         "The public access block configuration was not found",
@@ -66,9 +59,6 @@ def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[HttpRespons
     """Return the handler for an operation in `UNCONFIGURED`."""
 
     async def handle(context: S3Context, request: S3Request) -> HttpResponse:
-        if request.key:
-            version_id = request.query.get("versionId") or None
-            await context.objects.head(request.bucket.id, request.key, version_id)
         if name in ERRORS:
             raise S3Error(*ERRORS[name])
         return xml_response(*DOCUMENTS[name])

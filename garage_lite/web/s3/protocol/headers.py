@@ -1,8 +1,8 @@
 """Parsing and formatting of S3 headers: stored headers, ranges, conditions and dates. No I/O.
 
 Request headers are passed as in `S3Request.headers`, by lower-case name. A header that requests an
-unsupported guarantee is an error and is never ignored. That applies to object lock, SSE-KMS,
-storage classes other than STANDARD, and grants.
+unsupported guarantee is an error and is never ignored. That applies to SSE-KMS, storage classes
+other than STANDARD, grants, and lock headers on an operation that creates no object.
 """
 
 from __future__ import annotations
@@ -83,13 +83,17 @@ _SSE_HEADER: Final = "x-amz-server-side-encryption"
 KMS_ALGORITHMS: Final = frozenset(["aws:kms", "aws:kms:dsse"])
 _KMS_KEY_HEADER: Final = "x-amz-server-side-encryption-aws-kms-key-id"
 _SSE_C_HEADER: Final = "x-amz-server-side-encryption-customer-algorithm"
+LOCK_HEADERS: Final = (
+    "x-amz-object-lock-mode",
+    "x-amz-object-lock-retain-until-date",
+    "x-amz-object-lock-legal-hold",
+)
 _UNSUPPORTED_PREFIXES: Final = ("x-amz-object-lock-", "x-amz-grant-")
 _UNSUPPORTED: Final = frozenset(
     [
         _KMS_KEY_HEADER,
         "x-amz-server-side-encryption-context",
         "x-amz-server-side-encryption-bucket-key-enabled",
-        "x-amz-bucket-object-lock-enabled",
         "x-amz-write-offset-bytes",
         "x-amz-if-match-initiated-time",
         "x-amz-if-match-last-modified-time",
@@ -97,7 +101,6 @@ _UNSUPPORTED: Final = frozenset(
     ]
 )
 _ACCEPTED_VALUES: Final[Mapping[str, frozenset[str]]] = {
-    "x-amz-bucket-object-lock-enabled": frozenset(["false", "False"]),
     "x-amz-server-side-encryption-bucket-key-enabled": frozenset(["false", "False"]),
 }
 """Values of the unsupported headers that leave the feature off and are therefore accepted."""
@@ -111,13 +114,13 @@ _MONTHS: Final = ("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec").split()  # 
 def check_supported_headers(headers: Mapping[str, str], *, new_object: bool = False) -> None:
     """Reject headers that request unsupported features.
 
-    `new_object` means that the operation chooses the encryption of an object. See `wants_sse_s3`.
+    `new_object` means that the operation chooses the encryption and the lock of an object.
     Raises NotImplemented, InvalidStorageClass or InvalidArgument.
     """
     if wants_sse_s3(headers) and not new_object:
         refuse_encryption_header(headers)
     for name, value in headers.items():
-        if name[:6] != "x-amz-":
+        if name[:6] != "x-amz-" or (new_object and name in LOCK_HEADERS):
             continue
         if name in _UNSUPPORTED or name.startswith(_UNSUPPORTED_PREFIXES):
             if value in _ACCEPTED_VALUES.get(name, ()):

@@ -50,6 +50,9 @@ READ: Final = frozenset(
         "HeadObject",
         "GetObject",
         "GetObjectAttributes",
+        "GetObjectLegalHold",
+        "GetObjectLockConfiguration",
+        "GetObjectRetention",
         "GetObjectTagging",
         "ListMultipartUploads",
         "ListObjects",
@@ -61,6 +64,7 @@ READ: Final = frozenset(
 WRITE: Final = frozenset(
     [
         "PutObject",
+        "PutObjectRetention",
         "PutObjectTagging",
         "PostObject",
         "CopyObject",
@@ -104,6 +108,8 @@ _IMPLEMENTED_OTHERS: Final = frozenset(
         "PutBucketVersioning",
         "PutBucketWebsite",
         "PutObjectAcl",
+        "PutObjectLegalHold",
+        "PutObjectLockConfiguration",
     ]
 )
 UNCONFIGURED: Final = frozenset(
@@ -117,9 +123,6 @@ UNCONFIGURED: Final = frozenset(
         "GetBucketOwnershipControls",
         "GetBucketReplication",
         "GetBucketRequestPayment",
-        "GetObjectLegalHold",
-        "GetObjectLockConfiguration",
-        "GetObjectRetention",
         "GetPublicAccessBlock",
         "ListBucketAnalyticsConfigurations",
         "ListBucketIntelligentTieringConfigurations",

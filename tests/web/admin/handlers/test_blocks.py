@@ -11,6 +11,7 @@ from blake3 import blake3
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
@@ -78,6 +79,15 @@ async def test_purging_a_block_takes_what_needs_it(lone: Lone) -> None:
     missing = await lone.refused("InspectObject", {"bucketId": bucket, "key": "key"})
     assert missing.code == "NoSuchKey"
     assert (await lone.do("InspectObject", {"bucketId": bucket, "key": "other"}))["versions"]
+
+
+async def test_a_block_of_a_locked_version_is_not_purged(lone: Lone) -> None:
+    bucket = await used_twice(lone)
+    default = DefaultRetention(LockMode.GOVERNANCE, days=1)
+    await lone.context.buckets.set_object_lock(BucketId(bytes.fromhex(bucket)), default)
+    await put(lone, bucket, b"locked", CONTENT)
+    assert "locked object 'locked'" in await error_of(lone, "PurgeBlocks", [BLOCK])
+    assert (await lone.here("GetBlockInfo", {"blockHash": BLOCK}))["refcount"] == 3
 
 
 def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:

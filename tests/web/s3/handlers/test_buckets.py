@@ -32,8 +32,8 @@ async def test_the_life_of_a_bucket(w: S3World) -> None:
     taken = await w.call("PUT", "/other-bucket", key=stranger)
     assert (taken.status, taken.code) == (409, "BucketAlreadyExists")
     assert (await w.call("PUT", "/Bad_Name")).code == "InvalidBucketName"
-    locked = {"x-amz-bucket-object-lock-enabled": "true"}
-    assert (await w.call("PUT", "/locked", headers=locked)).code == "NotImplemented"
+    locked = {"x-amz-bucket-object-lock-enabled": "perhaps"}
+    assert (await w.call("PUT", "/locked", headers=locked)).code == "InvalidArgument"
     assert (await w.call("HEAD", "/locked")).status == 404
     head = await w.call("HEAD", "/other-bucket")
     assert (head.status, head.headers["x-amz-bucket-region"]) == (200, "garage")

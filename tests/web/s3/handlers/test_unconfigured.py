@@ -34,12 +34,10 @@ async def test_sub_resources_never_set_are_told_as_aws_does(tmp_path: Path) -> N
         assert (await w.call("GET", "/bucket/k", "retention=")).code == "InvalidRequest"
 
 
-@pytest.mark.parametrize("query", ["object-lock", "replication"])
+@pytest.mark.parametrize("query", ["replication"])
 async def test_setting_them_is_not_implemented(tmp_path: Path, query: str) -> None:
     async with S3World(tmp_path) as w:
         await w.call("PUT", "/bucket")
         for method in ("PUT", "DELETE"):
-            if (method, query) == ("DELETE", "object-lock"):
-                continue
             body = b"<a/>" if method == "PUT" else None
             assert (await w.call(method, "/bucket", f"{query}=", body=body)).status == 501

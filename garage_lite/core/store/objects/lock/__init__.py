@@ -1,0 +1,4 @@
+"""Enforcement of Object Lock on stored versions.
+
+changes   retention, legal holds, and removals that honor them
+"""

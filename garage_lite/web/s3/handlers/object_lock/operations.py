@@ -1,0 +1,156 @@
+"""Getting and setting a bucket's Object Lock configuration, and the lock of a version."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from garage_lite.core.errors import InvalidBucketState, KeyIsDeleted
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.object_lock.configuration import (
+    DefaultRetention,
+    LockMode,
+    default_retention,
+    is_lock_enabled,
+)
+from garage_lite.core.model.object_lock.retention import Retention, VersionLock, lock_of
+from garage_lite.core.store.objects.lock.changes import require_lock
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.handlers.object_lock.headers import HOLD_STATES, may_bypass, parse_date
+from garage_lite.web.s3.protocol.config_xml import (
+    Tree,
+    check_children,
+    number,
+    read_document,
+    text,
+    tree_xml,
+)
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
+from garage_lite.web.s3.protocol.xml import Element
+
+XML_BYTES_MAX: Final = 16 * 1024
+
+
+async def get_configuration(context: S3Context, request: S3Request) -> HttpResponse:
+    if not is_lock_enabled(request.bucket):
+        raise S3Error(
+            "ObjectLockConfigurationNotFoundError",
+            "Object Lock configuration does not exist for this bucket",
+        )
+    tree: Tree = {"ObjectLockEnabled": "Enabled"}
+    if (default := default_retention(request.bucket)) is not None:
+        period = {"Days": default.days} if default.days else {"Years": default.years}
+        tree["Rule"] = {"DefaultRetention": {"Mode": default.mode.value, **period}}
+    return xml_response("ObjectLockConfiguration", tree_xml(tree))
+
+
+async def put_configuration(context: S3Context, request: S3Request) -> HttpResponse:
+    """Enable the lock on a versioned bucket, and set or remove its default retention."""
+    root = await read_document(request, "ObjectLockConfiguration", XML_BYTES_MAX)
+    check_children(root, ("ObjectLockEnabled", "Rule"))
+    if text(root, "ObjectLockEnabled") != "Enabled":
+        raise malformed_xml()
+    rule = root.child("Rule")
+    default = None if rule is None else _default_retention(rule)
+    if request.bucket.versioning.value != Versioning.ENABLED:
+        raise InvalidBucketState(
+            "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
+        )
+    await context.buckets.set_object_lock(request.bucket.id, default)
+    return HttpResponse()
+
+
+def _default_retention(rule: Element) -> DefaultRetention:
+    check_children(rule, ("DefaultRetention",))
+    element = rule.child("DefaultRetention")
+    if element is None:
+        raise malformed_xml()
+    check_children(element, ("Mode", "Days", "Years"))
+    days, years = number(element, "Days"), number(element, "Years")
+    if (days is None) == (years is None):
+        raise malformed_xml()
+    return DefaultRetention(_mode(element), days, years)
+
+
+def _mode(element: Element) -> LockMode:
+    mode = text(element, "Mode")
+    if mode not in LockMode.__members__:
+        raise malformed_xml()
+    return LockMode(mode)
+
+
+async def get_retention(context: S3Context, request: S3Request) -> HttpResponse:
+    retention = (await _lock(context, request)).retention
+    if retention is None:
+        raise _not_set()
+    tree = {"Mode": retention.mode.value, "RetainUntilDate": retention.until_text}
+    return xml_response("Retention", tree_xml(tree))
+
+
+async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
+    """Set the retention of a version. An empty document removes it."""
+    require_lock(request.bucket)
+    root = await read_document(request, "Retention", XML_BYTES_MAX)
+    check_children(root, ("Mode", "RetainUntilDate"))
+    retention = None
+    if root.children:
+        until_ms = parse_date(text(root, "RetainUntilDate") or "")
+        if until_ms is None:
+            raise malformed_xml()
+        retention = Retention(_mode(root), until_ms)
+    elif root.text.strip():
+        raise malformed_xml()
+    bypass = may_bypass(request, request.key)
+    with _version_id(request) as version_id:
+        await context.objects.set_retention(
+            request.bucket, request.key, version_id, retention, bypass=bypass
+        )
+    return HttpResponse()
+
+
+async def get_legal_hold(context: S3Context, request: S3Request) -> HttpResponse:
+    hold = (await _lock(context, request)).legal_hold
+    if hold is None:
+        raise _not_set()
+    return xml_response("LegalHold", tree_xml({"Status": "ON" if hold else "OFF"}))
+
+
+async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse:
+    require_lock(request.bucket)
+    root = await read_document(request, "LegalHold", XML_BYTES_MAX)
+    check_children(root, ("Status",))
+    is_on = HOLD_STATES.get(text(root, "Status") or "")
+    if is_on is None:
+        raise malformed_xml()
+    with _version_id(request) as version_id:
+        await context.objects.set_legal_hold(request.bucket, request.key, version_id, is_on)
+    return HttpResponse()
+
+
+async def _lock(context: S3Context, request: S3Request) -> VersionLock:
+    with _version_id(request) as version_id:
+        version = await context.objects.head(request.bucket.id, request.key, version_id)
+    require_lock(request.bucket)
+    return lock_of(version.attributes)
+
+
+@contextmanager
+def _version_id(request: S3Request) -> Iterator[str | None]:
+    """Yield the requested version id, and turn a delete marker into its S3 error."""
+    version_id = request.query.get("versionId") or None
+    try:
+        yield version_id
+    except KeyIsDeleted as marker:
+        raise marker_error(marker, request, named=version_id is not None) from None
+
+
+def _not_set() -> S3Error:
+    return S3Error(
+        "NoSuchObjectLockConfiguration",
+        "The specified object does not have a ObjectLock configuration",
+    )
