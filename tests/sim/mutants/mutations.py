@@ -39,6 +39,7 @@ from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
+from tests.sim.mutants.object_lock import OBJECT_LOCK
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
 from tests.sim.mutants.paxos import BALLOTS
 from tests.sim.mutants.runner import Mutant, Patch
@@ -600,4 +601,5 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *KEEPING,
     *BLOCKS,
     *VERSIONING,
+    *OBJECT_LOCK,
 )

@@ -12,7 +12,15 @@ from typing import Final
 from tests.sim.harness import faults
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
-from tests.sim.workloads import aborts, completions, directed, layout_changes, space, versioning
+from tests.sim.workloads import (
+    aborts,
+    completions,
+    directed,
+    layout_changes,
+    object_lock,
+    space,
+    versioning,
+)
 from tests.sim.workloads.general import (
     WORKLOADS,
     linearizable,
@@ -169,6 +177,19 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "versioning, any fault": Workload(versioning.among_writers, (), seeds=8),
     "versioning, layouts": Workload(
         versioning.among_writers, (), (*faults.LAYOUTS * 3, *faults.ALL), spare=2, seeds=2
+    ),
+    "locks": Workload(object_lock.races, (), copies=(3, 3, 2), seeds=12),
+    "locks, calm": Workload(object_lock.races, (), (), nodes=(3,), seeds=4),
+    "locks, layouts": Workload(
+        object_lock.races, (), (*faults.LAYOUTS * 3, *faults.ALL), spare=2, seeds=2
+    ),
+    "locks, update overwritten": Workload(
+        object_lock.an_update_is_overwritten, (), (), nodes=(3,), seeds=2
+    ),
+    "locks, clocks": Workload(object_lock.clocks_are_set_forward, (), (), nodes=(3,), seeds=2),
+    "locks, expiry": Workload(object_lock.a_retention_ends, (), (), nodes=(3,), seeds=1),
+    "locks, interrupted deletion": Workload(
+        object_lock.a_deletion_is_interrupted, (), (), nodes=(3,), spare=1, seeds=6
     ),
     "answers end apart": Workload(
         directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3

@@ -227,13 +227,9 @@ async def the_write_is_in_flight(run: Run) -> None:
     await scene.check()
 
 
-async def the_holder_is_replaced(run: Run) -> None:
-    """Remove the dead holder from the layout, enable versioning, and let the holder return."""
-    scene, cluster = _Scene(run), run.cluster
-    await scene.begin(filled=True)
-    writing = await scene.write_at_holder(_verb(run))
-    scene.holder.kill(power=False)
-    await writing
+async def replace_holder(scene: _Scene) -> None:
+    """Give the dead holder's role to the spare node, and wait until the change is complete."""
+    cluster = scene.cluster
     staying = [scene.first.number, scene.second.number, SPARE]
     await cluster.change_layout(scene.first.number, staying)
     await asyncio.sleep(10)
@@ -244,6 +240,16 @@ async def the_holder_is_replaced(run: Run) -> None:
     await scene.first.run(skip_dead)
     layouts = [node.running.layout for node in cluster.up() if node.running is not None]
     await cluster.until(lambda: all(len(one.lookup.versions) == 1 for one in layouts), 600)
+
+
+async def the_holder_is_replaced(run: Run) -> None:
+    """Remove the dead holder from the layout, enable versioning, and let the holder return."""
+    scene, cluster = _Scene(run), run.cluster
+    await scene.begin(filled=True)
+    writing = await scene.write_at_holder(_verb(run))
+    scene.holder.kill(power=False)
+    await writing
+    await replace_holder(scene)
     await scene.set_versioning(Versioning.ENABLED)
     await scene.remember()
     scene.deliver()
