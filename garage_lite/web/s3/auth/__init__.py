@@ -5,4 +5,5 @@ sigv2           URLs presigned with Signature Version 2
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
 permissions     an access key's permissions on a bucket
+lock_headers    the Object Lock headers, and the permissions that they need
 """

@@ -14,6 +14,6 @@ lifecycle     lifecycle configuration and the expiration header
 policy        bucket policies and public access
 notification  rules for event notifications
 website       website configuration
-object_lock/  Object Lock: configuration, retention, legal holds and headers
+object_lock/  Object Lock: configuration, retention and legal holds
 unconfigured  GET operations for unsupported settings
 """

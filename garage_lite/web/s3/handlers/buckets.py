@@ -14,7 +14,7 @@ from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.buckets import Setting
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.handlers.object_lock.headers import creates_with_lock
+from garage_lite.web.s3.auth.lock_headers import creates_with_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date

@@ -11,10 +11,10 @@ from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersi
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.auth.permissions import check_owner, check_permission
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
-from garage_lite.web.s3.handlers.object_lock.headers import requested_lock
 from garage_lite.web.s3.handlers.put import require_whole_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error

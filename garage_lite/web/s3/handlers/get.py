@@ -12,8 +12,8 @@ from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.lock_headers import lock_headers
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
-from garage_lite.web.s3.handlers.object_lock.headers import lock_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (

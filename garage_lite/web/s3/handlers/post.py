@@ -19,6 +19,7 @@ from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, initial_attributes
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
 from garage_lite.web.s3.auth.post_signature import missing_field
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
@@ -26,7 +27,6 @@ from garage_lite.web.s3.body.form_data import FormReader, boundary_of
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
-from garage_lite.web.s3.handlers.object_lock.headers import requested_lock
 from garage_lite.web.s3.handlers.put import require_length, version_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error

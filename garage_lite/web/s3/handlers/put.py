@@ -12,8 +12,8 @@ from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.lock_headers import may_bypass, requested_lock
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
-from garage_lite.web.s3.handlers.object_lock.headers import may_bypass, requested_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (

@@ -12,7 +12,7 @@ import pytest_asyncio
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.rowkeys import object_prefix
-from garage_lite.web.s3.handlers.object_lock.headers import LEGAL_HOLD, MODE, UNTIL, parse_date
+from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL, parse_date
 from tests.core.workers.test_lifecycle import DAY_S, Expiring, rule
 from tests.web.forms import post, signed_fields
 from tests.web.s3.handlers.test_multipart import begin, complete_xml, put_part

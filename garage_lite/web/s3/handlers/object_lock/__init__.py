@@ -1,5 +1,4 @@
 """Object Lock in the S3 API.
 
 operations   the bucket's configuration, and the retention and legal hold of a version
-headers      the lock headers of writes and reads, and the bypass header
 """

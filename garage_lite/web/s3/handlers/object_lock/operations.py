@@ -17,8 +17,8 @@ from garage_lite.core.model.object_lock.configuration import (
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock, lock_of
 from garage_lite.core.store.objects.lock.changes import require_lock
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.lock_headers import HOLD_STATES, may_bypass, parse_date
 from garage_lite.web.s3.handlers.get import marker_error
-from garage_lite.web.s3.handlers.object_lock.headers import HOLD_STATES, may_bypass, parse_date
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
