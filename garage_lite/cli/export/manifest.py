@@ -18,6 +18,7 @@ from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DO
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
 from garage_lite.core.model.tags import from_attributes, from_document
+from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
 from garage_lite.web.admin.protocol.fields import format_date
 
@@ -133,6 +134,7 @@ def _settings(bucket: Bucket) -> Record:
             for key_id, granted in bucket.keys.items()
         },
         "versioning": Versioning(bucket.versioning.value).name.lower(),
+        "encryption": ALGORITHM if encrypts_by_default(bucket) else None,
         "quotas": {"maxSize": max_size, "maxObjects": max_objects},
         "websiteConfig": None if website is None else website_json(website),
         "corsRules": None if cors is None else cors_json(cors),

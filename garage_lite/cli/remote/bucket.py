@@ -331,8 +331,8 @@ async def encryption(context: Context, api: Api) -> None:
         print(f"Existing {'buckets' if values['new_buckets'] else 'objects'} are not changed.")
     if values["enable"]:
         print(
-            "Encrypted objects are lost if the cluster key is lost. After the first upload, save"
-            " the key with `garage-lite recovery-kit create` or in a backup."
+            "Encrypted objects are lost if the cluster key is lost. Keep a current recovery kit"
+            " (`garage-lite recovery-kit create`) or backup."
         )
 
 

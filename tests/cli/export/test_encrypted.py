@@ -1,7 +1,10 @@
 """Tests on a default node that SSE-S3 content reaches no disk, and that exports decrypt it."""
 
+import json
 import shutil
 
+from garage_lite.cli.export.folder import MANIFEST
+from garage_lite.cli.export.paths import STATE_DIRECTORY
 from garage_lite.config import CLUSTER_KEYS_NAME
 from tests.cli.export.folders import contents
 from tests.cli.export.test_running_node import export, running  # noqa: F401
@@ -69,11 +72,14 @@ def test_a_marker_in_encrypted_content_reaches_no_disk(running, tmp_path):  # no
 
 def test_exports_decrypt_with_the_cluster_key(running, tmp_path):  # noqa: F811
     node, s3 = running
-    objects = fill(s3, "photos", SECRET, SSE)
+    node.cli("bucket", "encryption", "photos", "--enable")
+    objects = fill(s3, "photos", SECRET, {})
     assert export(node, "photos", tmp_path / "online")[0] == 0
     node.stop()
     assert export(node, "photos", tmp_path / "offline")[0] == 0
     assert contents(tmp_path / "online") == contents(tmp_path / "offline") == objects
+    manifest = (tmp_path / "offline" / STATE_DIRECTORY / MANIFEST).read_text()
+    assert json.loads(manifest.splitlines()[0])["settings"]["encryption"] == "AES256"
 
     shutil.move(tmp_path / "meta" / CLUSTER_KEYS_NAME, tmp_path / "keys")
     code, output = export(node, "photos", tmp_path / "later")
