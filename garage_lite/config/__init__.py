@@ -152,6 +152,7 @@ class Config:
     disable_scrub: bool = False
     use_local_tz: bool = False
     log_requests: bool = True
+    trusted_proxies: tuple[str, ...] = ()
     lifecycle_day_seconds: int = 86_400
     """Only tests use a shorter day."""
     block_size: int = BLOCK_BYTES

@@ -10,6 +10,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from ipaddress import ip_network
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -123,6 +124,19 @@ def _strings(raw: Any) -> tuple[str, ...]:
     if not isinstance(raw, list):
         raise ValueError("expected a list of texts")
     return tuple(_string(item) for item in raw)
+
+
+def _proxies(raw: Any) -> tuple[str, ...]:
+    entries = _strings(raw)
+    for entry in entries:
+        try:
+            if entry != "unix":
+                ip_network(entry, strict=False)
+        except ValueError:
+            raise ValueError(
+                f'expected an IP address, a network or "unix", got {entry!r}'
+            ) from None
+    return entries
 
 
 def _integer(low: int, high: int) -> Callable[[Any], int]:
@@ -260,6 +274,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "disable_scrub": Key(_bool),
     "use_local_tz": Key(_bool),
     "log_requests": Key(_bool),
+    "trusted_proxies": Key(_proxies),
     "lifecycle_day_seconds": Key(_integer(1, 86_400)),
     "block_size": Key(_size(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX)),
     "block_ram_buffer_max": Key(_size(MIB)),

@@ -18,6 +18,7 @@ program.
                             EntityTooSmall EntityTooLarge InvalidRange KeyTooLong InvalidToken
                             InvalidTag NotAllowedHere NotImplementedHere HeadersTooLarge
                             UpdateRefused InvalidRetentionPeriod
+                            MalformedPolicy AclConflict
         BadContent          BadDigest IncompleteBody BodyTooLarge
       NodeError
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
@@ -221,6 +222,14 @@ class InvalidToken(BadRequest):
 
 class InvalidTag(BadRequest):
     """The tag provided was not a valid tag."""
+
+
+class MalformedPolicy(BadRequest):
+    """The bucket policy is invalid, or says something that would not be enforced."""
+
+
+class AclConflict(BadRequest):
+    """Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting."""
 
 
 class NotAllowedHere(BadRequest):

@@ -32,6 +32,12 @@ XML_ELEMENTS_MAX: Final = 45_000
 """Large enough for a CompleteMultipartUpload of 10,000 parts with up to 4 elements each."""
 HEADER_BYTES_MAX: Final = 16 * KIB
 FORM_FIELD_BYTES_MAX: Final = 16 * KIB
+BUCKET_POLICY_BYTES_MAX: Final = 20 * KIB
+"""AWS's limit."""
+BUCKET_POLICY_DEPTH_MAX: Final = 16
+"""Nesting of JSON in a bucket policy. A valid one needs 6 levels."""
+BUCKET_POLICY_CACHE_BYTES: Final = 256 * KIB
+"""Total text of the bucket policies that are kept compiled."""
 FORM_POLICY_BYTES_MAX: Final = 20 * KIB
 FORM_BYTES_MAX: Final = 64 * KIB
 """Maximum total size of the form fields before the file, which are held in memory (AWS: 20 KB)."""

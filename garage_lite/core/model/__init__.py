@@ -14,7 +14,8 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     tags           object and bucket tags
     cors           CORS rules
     lifecycle      lifecycle rules and expiry times
-    policy         public access granted by a bucket policy
+    policy         the stored form of a bucket policy
+    access/        bucket policies, public access blocks and ACLs
     website        website configuration and request routing
     notifications/ rules and queued events of event notifications
     object_lock/   retention, legal holds and a bucket's lock configuration

@@ -94,7 +94,7 @@ class Bucket:
     """Sorted pairs of (attempt id, DeletionPhase). An attempt id is the start time (us, 8 bytes)
     followed by random bytes."""
     policy: Lww[Any] = _UNSET
-    """The bucket policy, which grants public access. See policy.py."""
+    """The bucket policy. See policy.py."""
     acl: Lww[Any] = _UNSET
     """`PUBLIC_READ`, or None for a private bucket."""
     documents: LwwMap[Any] = LwwMap()

@@ -11,7 +11,7 @@ Blocks that turn out identical already exist and are not stored twice. Block sha
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, Final
@@ -20,6 +20,7 @@ from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import InvalidRange, NotAllowedHere, Unavailable
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
+from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.block_lists import PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
@@ -77,6 +78,8 @@ class CopySource:
     version_id: str | None = None
     condition: ReadCondition | None = None
     customer_key: CustomerKey | None = None
+    authorize: Callable[[ObjectVersion], None] | None = None
+    """Raises AccessDenied if the requester may not read the version that was found."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +100,8 @@ class CopyRequest:
     """None keeps the source's tags."""
     lock: VersionLock = NO_LOCK
     """The lock of the copy. That of the source is never inherited."""
+    acl: str | None = None
+    """The ACL of the copy. That of the source is never copied."""
     sse_s3: bool = False
     """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
     any_size: bool = False
@@ -205,6 +210,8 @@ class Copies:
 
     async def _source(self, source: CopySource) -> ObjectVersion:
         version = await find(self._storage.tables, source.bucket, source.key, source.version_id)
+        if source.authorize is not None:
+            source.authorize(version)
         check_source(source.condition, version)
         check_key(version.meta.encryption, source.customer_key)
         return version
@@ -372,7 +379,7 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
 
 def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
     tags = from_attributes(source.attributes) if request.tags is None else request.tags
-    return with_initial_lock(initial_attributes(tags), request.lock)
+    return with_acl(with_initial_lock(initial_attributes(tags), request.lock), request.acl)
 
 
 async def _blocks_of(

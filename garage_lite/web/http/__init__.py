@@ -7,6 +7,7 @@ do.
     internals   checks the private names that the fast path needs, to choose between the two
     limits      limit on connections, and what both handlers share
     request     a parsed request and its connection
+    origin      the client's address and use of TLS, also behind a proxy
     response    responses and the functions that write them
     middleware  request ids, error handling, logging and tracing
     tls         reloadable TLS certificates

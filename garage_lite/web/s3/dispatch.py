@@ -7,11 +7,20 @@ resolve the bucket, check the permission, and only then check whether the operat
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.permissions import check_owner, check_permission
+from garage_lite.web.s3.auth.permissions import (
+    BITS,
+    NOT_SIGNED,
+    action_of,
+    check_access,
+    check_owner,
+    denial,
+    must_hide_absence,
+)
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
 from garage_lite.web.s3.auth.sigv4 import Verifier
@@ -28,17 +37,19 @@ from garage_lite.web.s3.handlers import (
     listing,
     multipart,
     notification,
-    policy,
     post,
     put,
     tagging,
     unconfigured,
     website,
 )
+from garage_lite.web.s3.handlers.access import acl
+from garage_lite.web.s3.handlers.access import settings as access
+from garage_lite.web.s3.handlers.access.objects import check_object
 from garage_lite.web.s3.handlers.encryption import bucket_default
 from garage_lite.web.s3.handlers.object_lock import operations as object_lock
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.operations import (
     IMPLEMENTED,
     UNCONFIGURED,
@@ -47,7 +58,7 @@ from garage_lite.web.s3.protocol.operations import (
     find_operation,
 )
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.signature import VerifiedSignature
+from garage_lite.web.s3.protocol.signature import ANONYMOUS, VerifiedSignature
 
 Handler = Callable[[S3Context, S3Request], Awaitable[HttpResponse]]
 
@@ -61,30 +72,34 @@ HANDLERS: Final[dict[str, Handler]] = {
     "DeleteBucketCors": cors.delete_bucket_cors,
     "DeleteBucketEncryption": bucket_default.delete_bucket_encryption,
     "DeleteBucketLifecycle": lifecycle.delete_bucket_lifecycle,
-    "DeleteBucketPolicy": policy.delete_bucket_policy,
+    "DeleteBucketOwnershipControls": access.delete_ownership_controls,
+    "DeleteBucketPolicy": access.delete_bucket_policy,
     "DeleteBucketTagging": tagging.delete_bucket_tagging,
     "DeleteBucketWebsite": website.delete_bucket_website,
     "DeleteObject": put.delete_object,
     "DeleteObjectTagging": tagging.delete_object_tagging,
     "DeleteObjects": put.delete_objects,
-    "GetBucketAcl": buckets.get_bucket_acl,
+    "DeletePublicAccessBlock": access.delete_public_access_block,
+    "GetBucketAcl": acl.get_bucket_acl,
     "GetBucketCors": cors.get_bucket_cors,
     "GetBucketEncryption": bucket_default.get_bucket_encryption,
     "GetBucketLifecycleConfiguration": lifecycle.get_bucket_lifecycle,
     "GetBucketLocation": buckets.get_bucket_location,
     "GetBucketNotificationConfiguration": notification.get_configuration,
-    "GetBucketPolicy": policy.get_bucket_policy,
-    "GetBucketPolicyStatus": policy.get_bucket_policy_status,
+    "GetBucketOwnershipControls": access.get_ownership_controls,
+    "GetBucketPolicy": access.get_bucket_policy,
+    "GetBucketPolicyStatus": access.get_bucket_policy_status,
     "GetBucketTagging": tagging.get_bucket_tagging,
     "GetBucketVersioning": buckets.get_bucket_versioning,
     "GetBucketWebsite": website.get_bucket_website,
     "GetObject": get.get_object,
     "GetObjectAttributes": get.get_object_attributes,
-    "GetObjectAcl": buckets.get_object_acl,
     "GetObjectLegalHold": object_lock.get_legal_hold,
     "GetObjectLockConfiguration": object_lock.get_configuration,
     "GetObjectRetention": object_lock.get_retention,
+    "GetObjectAcl": acl.get_object_acl,
     "GetObjectTagging": tagging.get_object_tagging,
+    "GetPublicAccessBlock": access.get_public_access_block,
     "HeadBucket": buckets.head_bucket,
     "HeadObject": get.head_object,
     "ListBuckets": buckets.list_buckets,
@@ -94,20 +109,22 @@ HANDLERS: Final[dict[str, Handler]] = {
     "ListObjectsV2": listing.list_objects_v2,
     "ListParts": multipart.list_parts,
     "PostObject": post.post_object,
-    "PutBucketAcl": buckets.put_acl,
+    "PutBucketAcl": acl.put_bucket_acl,
     "PutBucketCors": cors.put_bucket_cors,
     "PutBucketEncryption": bucket_default.put_bucket_encryption,
     "PutBucketLifecycleConfiguration": lifecycle.put_bucket_lifecycle,
     "PutBucketNotificationConfiguration": notification.put_configuration,
-    "PutBucketPolicy": policy.put_bucket_policy,
+    "PutBucketOwnershipControls": access.put_ownership_controls,
+    "PutBucketPolicy": access.put_bucket_policy,
     "PutBucketTagging": tagging.put_bucket_tagging,
     "PutBucketVersioning": buckets.put_bucket_versioning,
     "PutBucketWebsite": website.put_bucket_website,
     "PutObject": put.put_object,
-    "PutObjectAcl": buckets.put_acl,
     "PutObjectLegalHold": object_lock.put_legal_hold,
     "PutObjectLockConfiguration": object_lock.put_configuration,
     "PutObjectRetention": object_lock.put_retention,
+    "PutObjectAcl": acl.put_object_acl,
+    "PutPublicAccessBlock": access.put_public_access_block,
     "PutObjectTagging": tagging.put_object_tagging,
     "UploadPart": multipart.upload_part,
     "UploadPartCopy": copy.upload_part_copy,
@@ -116,7 +133,6 @@ HANDLERS: Final[dict[str, Handler]] = {
 if HANDLERS.keys() != IMPLEMENTED:
     raise AssertionError("the operations that are built are those with a handler")
 
-_NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
 _WRITE: Final = RequiredPermission.WRITE
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
@@ -191,8 +207,8 @@ async def _dispatch(
     handler = HANDLERS[operation.name]
     if operation.permission is _WRITE:
         notification.record_origin(request)
-    if request.by_policy:
-        return await _handle_public(context, request, handler)
+    if request.by_policy or request.checks_object:
+        handler = partial(_handle_by_policy, handler)
     if request.method not in _WITH_BODY or request.form is not None:
         return await handler(context, request)
     request.body = body = _body(request, stream, send_continue)
@@ -202,15 +218,22 @@ async def _dispatch(
         body.close()
 
 
-async def _handle_public(context: S3Context, request: S3Request, handler: Handler) -> HttpResponse:
-    if request.verified is policy.ANONYMOUS:
-        policy.check_overrides(request)
+async def _handle_by_policy(
+    handler: Handler, context: S3Context, request: S3Request
+) -> HttpResponse:
+    """Call the handler of a request that the key's permissions do not decide alone."""
+    if request.is_anonymous and any(name.startswith("response-") for name in request.query):
+        raise S3Error(
+            "InvalidRequest",
+            "Request specific response headers cannot be used for anonymous GET requests.",
+        )
     try:
-        await policy.check_object(context, request)
+        if request.checks_object:
+            await check_object(context, request)
         return await handler(context, request)
     except Exception as error:
-        if policy.must_hide_error(error, request):
-            raise AccessDenied from error
+        if as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion") and must_hide_absence(request):
+            raise denial(request, action_of(request)) from error
         raise
 
 
@@ -237,20 +260,25 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
     now_us = context.clock.now_us()
     verified = verify_signature(verifier, request, now_us // 1_000_000)
     if verified is None:
-        creates = request.method == "PUT" and request.scope is Scope.BUCKET
-        if request.bucket_name is not None and not creates:
-            context.directory.resolve(request.bucket_name)  # NoSuchBucket comes first, as in S3
-        if request.method not in ("GET", "HEAD") or request.scope is Scope.SERVICE:
-            # A form posted to an object's URL is a wrong method, not a permission error.
-            find_operation(request.method, request.scope, request.query, request.headers)
-            raise AccessDenied(_NOT_SIGNED)
-        verified = policy.ANONYMOUS
+        verified = _anonymous(context, request)
     request.verified = verified
     request.operation = find_operation(
         request.method, request.scope, request.query, request.headers
     )
     if verified.key.expired(now_us // 1000):
         raise KeyExpired
+
+
+def _anonymous(context: S3Context, request: S3Request) -> VerifiedSignature:
+    """Return the identity of an unsigned request. Raises NoSuchBucket, S3Error or AccessDenied."""
+    configures = request.method == "PUT" and request.scope is Scope.BUCKET
+    if request.bucket_name is not None and not configures:
+        context.directory.resolve(request.bucket_name)  # NoSuchBucket comes first, as in S3
+    operation = find_operation(request.method, request.scope, request.query, request.headers)
+    payload = request.header("x-amz-content-sha256") or ANONYMOUS.payload
+    if operation.permission not in BITS or payload.startswith("STREAMING-AWS4-"):
+        raise AccessDenied(NOT_SIGNED)
+    return ANONYMOUS._replace(payload=payload)
 
 
 def verify_signature(
@@ -283,15 +311,13 @@ def authorize(context: S3Context, request: S3Request) -> None:
     if right is RequiredPermission.CREATE_BUCKET:
         return  # `create_by_key` decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
-    request.bucket = context.directory.resolve(request.bucket_name, request.verified.key.id)
-    try:
-        check_permission(request, request.bucket, right)
-    except AccessDenied:
-        if not policy.is_publicly_allowed(request, request.bucket):
-            if request.verified is policy.ANONYMOUS:
-                raise AccessDenied(_NOT_SIGNED) from None
-            raise
-        request.by_policy = True
+    key_id = request.verified.key.id
+    request.bucket = bucket = context.directory.resolve(request.bucket_name, key_id)
+    is_plain = bucket.policy.value is None and not bucket.documents.entries
+    if not is_plain or not (bucket.keys.get(key_id) or 0) & BITS[right]:
+        check_access(request)
+        if request.operation.name in acl.CREATES_OBJECT:
+            acl.check_upload(request)
     if _EXPECTED_OWNER in request.headers:
         check_owner(request, request.bucket, _EXPECTED_OWNER)
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
+from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.http.server import HttpListener, open_listener
@@ -50,6 +51,7 @@ class S3Service:
     def __init__(self, context: S3Context) -> None:
         self._context = context
         self._verifier = Verifier(context.settings.region, context.directory.key)
+        self._environment = Environment(context.clock, context.settings.trusted_proxies)
         self.counts = RequestMetrics("api_endpoint")
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:
@@ -58,6 +60,7 @@ class S3Service:
             exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
         )
         request.exchange = exchange
+        request.connection, request.environment = exchange.protocol, self._environment
         try:
             reply = await dispatch_request(
                 self._context, self._verifier, request, exchange.payload, exchange.send_continue

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from garage_lite.core.errors import NoSuchKey
+from garage_lite.core.errors import AccessDenied, NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
@@ -18,6 +18,7 @@ from garage_lite.web.media_types import is_compressible, media_type
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import NAMES, http_date, read_condition, requested_range
 from garage_lite.web.s3.protocol.responses import attach_content
+from garage_lite.web.site.access import ReadCheck
 from garage_lite.web.site.encodings import Coding, accepted
 
 _NOT_MODIFIED_HEADERS: Final = frozenset(
@@ -36,6 +37,7 @@ class PageRequest:
     accept_encoding: str | None
     header: Callable[[str], str | None]
     """Looks up the request's conditional and range headers."""
+    may_read: ReadCheck | None = None
 
 
 async def has_object(objects: Objects, bucket: BucketId, key: bytes) -> bool:
@@ -63,6 +65,8 @@ async def serve_page(
     page = await find(objects, bucket, request.key)
     if page is None:
         return None
+    if request.may_read is not None and not request.may_read(request.key, page):
+        raise AccessDenied
     check_key(page.meta.encryption, None)
     stored = dict(page.meta.headers)
     if REDIRECT_LOCATION_HEADER in stored and request.status == 200:
@@ -99,6 +103,12 @@ async def select_variant(
     codings = [c for c in accepted(request.accept_encoding) if len(c.suffix) <= room]
     found = await objects.heads(bucket, [request.key + coding.suffix for coding in codings])
     for version, coding in zip(found, codings, strict=True):
+        if (
+            version
+            and request.may_read
+            and not request.may_read(request.key + coding.suffix, version)
+        ):
+            continue
         if version is not None and not version.meta.needs_customer_key:
             return version, coding
     return page, None

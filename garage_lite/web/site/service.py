@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final
 
-from garage_lite.core.errors import NodeError, NoSuchBucket, NoSuchKey, Unavailable
+from garage_lite.core.errors import AccessDenied, NodeError, NoSuchBucket, NoSuchKey, Unavailable
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.model import cors
 from garage_lite.core.model.buckets import Bucket
@@ -30,12 +30,14 @@ from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.http.middleware import SERVER
+from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import http_date
+from garage_lite.web.site.access import ReadCheck, read_check
 from garage_lite.web.site.content import PageRequest, has_object, serve_page
 from garage_lite.web.site.error_page import error_headers, error_page
 from garage_lite.web.site.host import bucket_name, read_target
@@ -68,6 +70,7 @@ class SiteContext:
     log_event: Callable[..., None] | None = None
     log_requests: bool = True
     """Whether successful requests are logged too."""
+    trusted_proxies: tuple[str, ...] = ()
 
 
 async def serve_sites(
@@ -93,6 +96,7 @@ class SiteService:
 
     def __init__(self, context: SiteContext) -> None:
         self._context = context
+        self._environment = Environment(context.clock, context.trusted_proxies)
         names = ("host", "method") if context.host_in_metrics else ("method",)
         self.counts = RequestMetrics(*names, status_text=status_text)
 
@@ -170,7 +174,8 @@ class SiteService:
             if step.if_exists and not await has_object(objects, bucket.id, step.if_exists):
                 return None
             return HttpResponse(step.status, [("Location", step.location)])
-        return await serve_page(objects, bucket.id, page_request(step, exchange))
+        may_read = read_check(bucket, exchange, self._environment)
+        return await serve_page(objects, bucket.id, page_request(step, exchange, may_read))
 
     async def _error_document(
         self, bucket: Bucket, error: S3Error, cause: Exception, exchange: HttpExchange
@@ -187,7 +192,7 @@ class SiteService:
             step = ServeStep(key.lstrip("/").encode(), error.status)
             try:
                 reply = await self._try_step(bucket, step, exchange)
-            except NoSuchKey:
+            except (NoSuchKey, AccessDenied):
                 reply = None
             if reply is not None:
                 reply.headers += [*error_headers(error), ("X-Garage-Error", error.message)]
@@ -221,7 +226,9 @@ def status_text(status: int) -> str:
     return f"{status} {HTTPStatus(status).phrase}"
 
 
-def page_request(step: ServeStep, exchange: HttpExchange) -> PageRequest:
+def page_request(
+    step: ServeStep, exchange: HttpExchange, may_read: ReadCheck | None
+) -> PageRequest:
     """Return the page request for a step.
 
     Conditions and ranges are ignored if the page is served in place of the requested one.
@@ -234,6 +241,7 @@ def page_request(step: ServeStep, exchange: HttpExchange) -> PageRequest:
         with_content=exchange.method == "GET",
         accept_encoding=header("Accept-Encoding"),
         header=header if own else _no_header,
+        may_read=may_read,
     )
 
 

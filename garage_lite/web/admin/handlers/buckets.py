@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
+from garage_lite.core.model.access.settings import policy_of, public_access
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
-from garage_lite.core.model.policy import EVERYTHING, PUBLIC_READ, PolicyDocument
 from garage_lite.core.store.buckets import LocalAlias, Setting
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
@@ -203,12 +203,11 @@ def _alias(context: StoreContext, fields: AdminFields) -> tuple[BucketId, str, s
 
 def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     """Return the access that the bucket's policy and ACL grant to everyone."""
-    policy: PolicyDocument | None = bucket.policy.value
-    listed = [EVERYTHING] if bucket.acl.value == PUBLIC_READ else []
-    if policy is None:
-        return {"read": [], "list": listed} if listed else None
-    listed += [EVERYTHING if prefix is None else prefix for prefix in policy["list"]]
-    return {"read": policy["read"], "list": listed}
+    found = public_access(bucket)
+    if not found["write"]:
+        del found["write"]
+    policy = policy_of(bucket)
+    return found if any(found.values()) or (policy and policy.is_public) else None
 
 
 async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote, quote_from_bytes, urlencode
@@ -9,8 +10,13 @@ from urllib.parse import quote, quote_from_bytes, urlencode
 from aiohttp import web
 
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
+from garage_lite.core.model.access.actions import GET_OBJECT
+from garage_lite.core.model.access.conditions import EXISTING_TAG
+from garage_lite.core.model.access.settings import names_key, permits
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.tags import from_attributes
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
@@ -52,16 +58,27 @@ def presigned(
     return f"{endpoint}{path}?{query}&X-Amz-Signature={signature}"
 
 
-def signer(ctx: RequestContext, bucket: Bucket) -> AccessKey | None:
-    """Choose the access key that signs a link, or return None if no key can read the bucket.
+def signer(
+    ctx: RequestContext, bucket: Bucket, name: bytes, version: ObjectVersion
+) -> AccessKey | None:
+    """Choose the access key that signs a link, or return None if no key can read the object.
 
     Keys that never expire are preferred, so that links stay valid. Among those, the key with the
     fewest permissions wins.
     """
     now_ms, found = ctx.node.admin.now_ms(), []
-    for key_id, rights in bucket.keys.items():
-        key = ctx.node.s3.directory.key(key_id)
-        if key is None or key.expired(now_ms) or Permission.READ not in Permission(rights):
+    tags = {EXISTING_TAG + tag.key: [tag.value] for tag in from_attributes(version.attributes)}
+
+    def facts(condition_key: str) -> Sequence[str] | None:
+        """The other conditions are checked when somebody follows the link."""
+        return tags.get(condition_key, ()) if condition_key.startswith(EXISTING_TAG) else None
+
+    for key in ctx.node.s3.directory.access_keys():
+        rights = bucket.permissions_of(key.id)
+        if key.expired(now_ms) or not (rights or names_key(bucket, key.id)):
+            continue
+        granted = Permission.READ in rights
+        if not permits(bucket, GET_OBJECT, key.id, name.decode(), facts, granted=granted):
             continue
         found.append((key.expiration_ms.value is not None, int(rights), key.id, key))
     return min(found)[3] if found else None
@@ -70,14 +87,14 @@ def signer(ctx: RequestContext, bucket: Bucket) -> AccessKey | None:
 async def share(ctx: RequestContext) -> web.StreamResponse:
     """Create a link to the object that is valid for the JSON `seconds`.
 
-    The response is null if no access key can read the bucket.
+    The response is null if no access key can read the object.
     """
     bucket, key, fields = await requested_bucket(ctx), requested_key(ctx), await ctx.json()
     seconds = fields.get("seconds")
     if type(seconds) is not int or not 0 < seconds <= PRESIGN_SECONDS_MAX:
         raise bad_request(f"`seconds` must be at most {PRESIGN_SECONDS_MAX}")
-    await ctx.node.s3.objects.head(bucket.id, key)
-    access_key = signer(ctx, bucket)
+    version = await ctx.node.s3.objects.head(bucket.id, key)
+    access_key = signer(ctx, bucket, key, version)
     if access_key is None:
         return as_json(None)
     names = [name for name, _ in bucket.aliases.items()]

@@ -4,6 +4,8 @@ sigv4           Signature Version 4, in a header or a presigned URL
 sigv2           URLs presigned with Signature Version 2
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
-permissions     an access key's permissions on a bucket
 lock_headers    the Object Lock headers, and the permissions that they need
+actions         the policy action of each operation
+facts           the values that a bucket policy's conditions test
+permissions     what a requester may do
 """

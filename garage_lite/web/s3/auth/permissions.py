@@ -1,12 +1,31 @@
-"""Checks of an access key's permissions on a bucket."""
+"""Decides what a requester may do, from its key's permissions, the bucket's policy and ACLs.
+
+A Deny statement overrides everything else. Otherwise a permission, an Allow statement or an ACL is
+enough. Decisions that depend on the stored object are completed in handlers/access/objects.py.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, ON_EXISTING_OBJECTS
+from garage_lite.core.model.access.conditions import PREFIX
+from garage_lite.core.model.access.settings import (
+    ACL_ATTRIBUTE,
+    has_object_acls,
+    has_public_objects,
+    is_listed_by_acl,
+    permits,
+    policy_of,
+)
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.web.s3.protocol.operations import RequiredPermission
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.policy import PUBLIC_READ
+from garage_lite.core.model.tags import Tags
+from garage_lite.web.s3.auth.actions import ACTIONS, VERSIONED, versioned
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.protocol.operations import OPERATIONS, RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
 
 BITS: Final = {
@@ -16,29 +35,38 @@ BITS: Final = {
 }
 """Plain integers, because combining flags creates a Flag, which costs more than the rest of a
 check."""
+NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 
-_READ_ACTIONS: Final = frozenset(["s3:GetObject", "s3:GetObjectVersion", "s3:ListBucket"])
-_READ_ACTIONS_OF_LOCKS: Final = frozenset(["s3:GetObjectRetention", "s3:GetObjectLegalHold"])
-_WRITE_ACTIONS: Final = frozenset(["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"])
-
-
-def is_allowed(request: S3Request, action: str, key: bytes) -> bool:
-    """Return whether the requester may perform `action`, as AWS names it, on an object key."""
-    if action in _READ_ACTIONS or action in _READ_ACTIONS_OF_LOCKS:
-        needed = Permission.READ
-    elif action in _WRITE_ACTIONS or action == "s3:PutObjectRetention":
-        needed = Permission.WRITE
-    else:
-        needed = Permission.OWNER
-    return bool(request.bucket.permissions_of(request.verified.key.id) & needed)
+_READ, _WRITE, _OWNER = BITS.values()
+_NEEDED: Final = {
+    name: BITS[operation.permission]
+    for operation in OPERATIONS.values()
+    if operation.permission in BITS
+    for name in (ACTIONS[operation.name], versioned(ACTIONS[operation.name], "any"))
+}
+"""The permission that grants each action. Other actions need the owner permission."""
+_NEEDED_WITH_ACLS: Final = {
+    **dict.fromkeys(["s3:GetObjectAcl", "s3:GetObjectVersionAcl"], _READ),
+    **dict.fromkeys(["s3:PutObjectAcl", "s3:PutObjectVersionAcl"], _READ | _WRITE),
+}
+"""Permissions that also grant an action if ACLs are on. An application's key is rarely an owner."""
+_REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
+_NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
+_SPECIAL: Final = _NEEDS_KEY | {"DeleteObjects", "PostObject", "PutObjectTagging"}
+_ALSO_READS: Final = {
+    "s3:GetObjectAttributes": GET_OBJECT,
+    "s3:GetObjectVersionAttributes": VERSIONED[GET_OBJECT],
+}
 
 
 def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
     """Raise AccessDenied unless the request's key has the permission on the bucket."""
     if not (bucket.keys.get(request.verified.key.id) or 0) & BITS[permission]:
-        raise AccessDenied(
-            f"Access Denied. This key has no {permission.value} right on the bucket."
-        )
+        raise _no_permission(permission)
+
+
+def _no_permission(permission: RequiredPermission) -> AccessDenied:
+    return AccessDenied(f"Access Denied. This key has no {permission.value} right on the bucket.")
 
 
 def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
@@ -49,3 +77,151 @@ def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
     expected = request.header(header)
     if expected is not None and not bucket.permissions_of(expected) & Permission.OWNER:
         raise AccessDenied("Access Denied. The bucket has another owner than expected.")
+
+
+def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:
+    """Return whether a key's permissions or the bucket's ACL allow an action, policy aside."""
+    bits = bucket.keys.get(key_id) or 0
+    if bits & _NEEDED.get(action, _OWNER):
+        return True
+    if action in _NEEDED_WITH_ACLS:
+        return has_object_acls(bucket) and not _NEEDED_WITH_ACLS[action] & ~bits
+    return action == LIST_BUCKET and is_listed_by_acl(bucket)
+
+
+def is_allowed(request: S3Request, action: str, key: bytes, version_id: str | None = None) -> bool:
+    """Return whether the requester may perform `action`, as AWS names it, on an object key.
+
+    `version_id` is for a version that the request names elsewhere than in its URL, or "" for none.
+    """
+    facts = RequestFacts(request)
+    if version_id is not None:
+        facts.overrides = {"s3:versionid": version_id or None}
+    bucket, key_id = request.bucket, request.verified.key.id
+    granted = is_granted(bucket, key_id, action)
+    return permits(bucket, action, key_id, key.decode(), facts.get, granted=granted)
+
+
+def check_access(request: S3Request) -> None:
+    """Authorize a request on its bucket. Raises AccessDenied.
+
+    Sets `by_policy` if the key's permissions are not what allows the request, and `checks_object`
+    if the decision needs the stored object.
+    """
+    name, bucket, key_id = request.operation.name, request.bucket, request.verified.key.id
+    action = ACTIONS[name]
+    if request.query:
+        action = versioned(action, request.query.get("versionId"))
+    granted = is_granted(bucket, key_id, action)
+    request.by_policy = not granted
+    if name in _SPECIAL and _needs_no_decision_here(request, action, granted):
+        return
+    policy = policy_of(bucket)
+    tested = action in _ALSO_READS or (policy is not None and action in policy.tests_existing_tags)
+    if tested and (granted or (policy is not None and policy.mentions(action, key_id))):
+        request.checks_object = True
+        return
+    key = request.key.decode() if request.key else None
+    if permits(bucket, action, key_id, key, RequestFacts(request).get, granted=granted):
+        return
+    if action != GET_OBJECT or not (has_public_objects(bucket) or may_list_key(request, bucket)):
+        raise denial(request, action)
+    request.checks_object = True
+
+
+def _needs_no_decision_here(request: S3Request, action: str, granted: bool) -> bool:
+    """Return whether a policy cannot refuse the request, or its handler asks the policy."""
+    name, key_id, policy = request.operation.name, request.key_id, policy_of(request.bucket)
+    if name in _NEEDS_KEY:
+        if request.is_anonymous:
+            raise AccessDenied(NOT_SIGNED)
+        return granted and name in _REPAIRS
+    if policy is None:
+        return granted
+    actions = ["s3:DeleteObject", "s3:DeleteObjectVersion"] if name == "DeleteObjects" else [action]
+    if not granted and not any(policy.mentions(each, key_id) for each in actions):
+        raise denial(request, action)
+    if request.form is not None:
+        request.key = request.form.key
+    return name == "DeleteObjects" or (name == "PutObjectTagging" and tests_tags(request))
+
+
+def tests_tags(request: S3Request) -> bool:
+    """Return whether the policy's verdict on the request depends on any tags."""
+    policy, action = policy_of(request.bucket), action_of(request)
+    return policy is not None and (
+        action in policy.tests_request_tags or action in policy.tests_existing_tags
+    )
+
+
+def action_of(request: S3Request) -> str:
+    return versioned(ACTIONS[request.operation.name], request.query.get("versionId"))
+
+
+def may_use_version(
+    request: S3Request, version: ObjectVersion | None, tags: Tags | None = None
+) -> bool:
+    """Decide a request, given the version that it addresses and the tags in its body."""
+    facts, action = RequestFacts(request), action_of(request)
+    facts.version, facts.tags = version, tags
+    return all(
+        _permits_version(request, request.bucket, each, request.key, facts)
+        for each in (action, _ALSO_READS.get(action))
+        if each is not None
+    )
+
+
+def may_copy(
+    request: S3Request,
+    bucket: Bucket,
+    key: bytes,
+    version_id: str | None,
+    version: ObjectVersion | None,
+) -> bool:
+    """Return whether the requester may read the source of a copy. `version` is None if absent."""
+    facts = RequestFacts(request)
+    facts.version, facts.overrides = version, {"s3:versionid": version_id}
+    return _permits_version(request, bucket, versioned(GET_OBJECT, version_id), key, facts)
+
+
+def _permits_version(
+    request: S3Request, bucket: Bucket, action: str, key: bytes, facts: RequestFacts
+) -> bool:
+    granted = is_granted(bucket, request.key_id, action) or (
+        action == GET_OBJECT
+        and facts.version is not None
+        and facts.version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
+        and has_public_objects(bucket)
+    )
+    return permits(bucket, action, request.key_id, key.decode(), facts.get, granted=granted)
+
+
+def may_list_key(request: S3Request, bucket: Bucket, key: bytes | None = None) -> bool:
+    """Return whether the requester may learn that a key, by default the request's, is absent."""
+    facts = RequestFacts(request)
+    facts.overrides = {PREFIX: (key or request.key).decode()}
+    granted = is_granted(bucket, request.key_id, LIST_BUCKET)
+    return permits(bucket, LIST_BUCKET, request.key_id, None, facts.get, granted=granted)
+
+
+def must_hide_absence(request: S3Request) -> bool:
+    """Return whether a missing object must be reported as AccessDenied."""
+    return (
+        request.by_policy
+        and ACTIONS[request.operation.name] in ON_EXISTING_OBJECTS
+        and not may_list_key(request, request.bucket)
+    )
+
+
+def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> AccessDenied:
+    """Return the error for a refused action. It tells a key's holder where to look."""
+    bucket = bucket or request.bucket
+    if request.is_anonymous:
+        return AccessDenied(NOT_SIGNED)
+    if is_granted(bucket, request.key_id, action):
+        return AccessDenied(f"Access Denied. The bucket policy denies {action}.")
+    policy = policy_of(bucket)
+    if policy is not None and policy.mentions(action, request.key_id):
+        return AccessDenied(f"Access Denied. The bucket policy does not allow this {action}.")
+    needed = _NEEDED.get(action, _OWNER)
+    return _no_permission(next(name for name, bit in BITS.items() if bit == needed))

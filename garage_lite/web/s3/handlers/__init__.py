@@ -7,12 +7,12 @@ copy          CopyObject, UploadPartCopy
 multipart     multipart uploads
 listing       ListObjects, ListObjectsV2, ListObjectVersions
 tagging       object and bucket tags
-buckets       bucket creation, deletion, listing, versioning and ACLs
+buckets       bucket creation, deletion, listing and versioning
 cors          CORS configuration, preflight requests and response headers
 encryption    a bucket's default encryption
 lifecycle     lifecycle configuration and the expiration header
-policy        bucket policies and public access
 notification  rules for event notifications
+access/       bucket policies, public access blocks and ACLs
 website       website configuration
 object_lock/  Object Lock: configuration, retention and legal holds
 unconfigured  GET operations for unsupported settings

@@ -4,17 +4,25 @@ from __future__ import annotations
 
 import base64
 import binascii
+from contextlib import suppress
 from typing import Any, Final
 
-from garage_lite.core.errors import BucketAlreadyOwned, UploadsInProgress
+from garage_lite.core.errors import (
+    AclConflict,
+    BucketAlreadyOwned,
+    NotAllowedHere,
+    UploadsInProgress,
+)
 from garage_lite.core.limits import XML_BYTES_MAX
+from garage_lite.core.model.access.settings import Ownership, names_key
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.buckets import Bucket, Permission, Versioning
+from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.buckets import Setting
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import creates_with_lock
+from garage_lite.web.s3.handlers.access.settings import access_of
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date
@@ -24,17 +32,10 @@ from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.xml import escape
 
 BUCKETS_PAGE_MAX: Final = 10_000
-_GRANTS: Final = ((Permission.READ, "READ"), (Permission.WRITE, "WRITE"))
-
-_ALL_READ: Final = (
-    '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="Group">'
-    "<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee>"
-    "<Permission>READ</Permission></Grant>"
-)
 
 
 async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
-    """List the buckets on which the key has any permission, under every name that it may use."""
+    """List the buckets on which the key has permissions, or whose policy allows it something."""
     await context.directory.fetch_latest()
     key = request.access_key
     region = context.settings.region
@@ -42,7 +43,8 @@ async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
     wanted_region = request.query.get("bucket-region") or region
     names: dict[str, int] = {}
     if wanted_region == region:
-        for bucket in context.directory.buckets_of(key.id):
+        named = [bucket for bucket in context.directory.buckets() if names_key(bucket, key.id)]
+        for bucket in (*context.directory.buckets_of(key.id), *named):
             for name in names_of(bucket, key):
                 if name.startswith(prefix):
                     names[name] = bucket.created_ms
@@ -95,6 +97,7 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     settings: dict[Setting, Any] = {}
     if request.header("x-amz-acl") == PUBLIC_READ:
         settings["acl"] = PUBLIC_READ
+    ownership = _ownership(request)
     if body.strip():
         root = parse_body(body, "CreateBucketConfiguration")
         constraint = (root.value("LocationConstraint") or "").strip()
@@ -118,7 +121,24 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     else:
         if settings:
             await context.buckets.configure(new, settings)
+        if ownership is not None:
+            # While an older node remains, the header has no effect, as on that node.
+            with suppress(NotAllowedHere):
+                created = context.directory.bucket_by_id(new)
+                await access_of(context).set_ownership(created, ownership)
     return HttpResponse(headers=[("Location", f"/{request.bucket_name}")])
+
+
+def _ownership(request: S3Request) -> Ownership | None:
+    """Return the object ownership of a new bucket. Raises InvalidArgument or AclConflict."""
+    text = request.header("x-amz-object-ownership")
+    if text is None:
+        return None
+    if text not in list(Ownership):
+        raise S3Error("InvalidArgument", "The x-amz-object-ownership header is not valid.")
+    if text == Ownership.ENFORCED and request.header("x-amz-acl") == PUBLIC_READ:
+        raise AclConflict
+    return Ownership(text)
 
 
 async def head_bucket(context: S3Context, request: S3Request) -> HttpResponse:
@@ -168,67 +188,3 @@ async def put_bucket_versioning(context: S3Context, request: S3Request) -> HttpR
         raise malformed_xml()
     await context.buckets.set_versioning(request.bucket.id, state)
     return HttpResponse()
-
-
-async def put_acl(context: S3Context, request: S3Request) -> HttpResponse:
-    """Set the canned ACL of a bucket or an object.
-
-    Only `private` is supported, which both are by default, and `public-read` on a bucket, which
-    allows anyone to list it.
-    """
-    canned = request.header("x-amz-acl")
-    if canned != "private" and (canned != PUBLIC_READ or request.key):
-        raise S3Error(
-            "NotImplemented",
-            "Only the canned ACL 'private' is implemented, and 'public-read' of buckets.",
-            ("Header", "x-amz-acl"),
-        )
-    check_supported_headers(request.headers)
-    if request.key:
-        version_id = request.query.get("versionId") or None
-        await context.objects.head(request.bucket.id, request.key, version_id)
-    else:
-        acl = canned if canned == PUBLIC_READ else None
-        await context.buckets.configure(request.bucket.id, {"acl": acl})
-    return HttpResponse()
-
-
-async def get_object_acl(context: S3Context, request: S3Request) -> HttpResponse:
-    """Return the ACL of an object. The bucket's owner owns all its objects."""
-    await context.objects.head(
-        request.bucket.id, request.key, request.query.get("versionId") or None
-    )
-    return _acl(context, request, [])
-
-
-async def get_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
-    """Return the permissions of the access keys and of the public as an ACL."""
-    return _acl(context, request, [_ALL_READ] if request.bucket.acl.value == PUBLIC_READ else [])
-
-
-def _grants(bits: int) -> list[str]:
-    """Return the ACL grants for a key's permissions.
-
-    An owner gets only FULL_CONTROL, because clients recognize a private bucket by that single
-    grant.
-    """
-    if bits & Permission.OWNER:
-        return ["FULL_CONTROL"]
-    return [grant for permission, grant in _GRANTS if bits & permission]
-
-
-def _acl(context: S3Context, request: S3Request, grants: list[str]) -> HttpResponse:
-    for key_id, bits in request.bucket.keys.items():
-        key = context.directory.key(key_id)
-        name = key.name.value if key else ""
-        grants += [
-            '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
-            f' xsi:type="CanonicalUser"><ID>{escape(key_id)}</ID><DisplayName>'
-            f"{escape(name)}</DisplayName></Grantee><Permission>{grant}</Permission></Grant>"
-            for grant in _grants(bits)
-        ]
-    owner = owner_xml(request.access_key.id, request.access_key.name.value)
-    return xml_response(
-        "AccessControlPolicy",
-        f"{owner}<AccessControlList>{''.join(grants)}</AccessControlList>",
-    )

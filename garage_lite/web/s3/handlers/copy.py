@@ -12,7 +12,8 @@ from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
-from garage_lite.web.s3.auth.permissions import check_owner, check_permission
+from garage_lite.web.s3.auth.permissions import check_owner
+from garage_lite.web.s3.handlers.access.objects import source_check
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
 from garage_lite.web.s3.handlers.put import require_whole_object
@@ -29,7 +30,6 @@ from garage_lite.web.s3.protocol.headers import (
     wants_sse_s3,
     write_condition,
 )
-from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request, check_key
 from garage_lite.web.s3.protocol.responses import checksum_xml, xml_response
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
@@ -59,6 +59,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         guard=write_condition(request.header),
         tags=tags,
         lock=requested_lock(context, request, request.headers),
+        acl=request.acl,
     )
     with _source_errors(copy.source):
         version, source = await context.copies.copy_object(copy)
@@ -147,12 +148,13 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
         bucket = await context.directory.find(bucket_name, request.access_key.id)
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
-    check_permission(request, bucket, RequiredPermission.READ)
+    authorize = await source_check(context, request, bucket, key, version_id)
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
     return CopySource(
         bucket=bucket.id,
         key=key,
         version_id=version_id,
+        authorize=authorize,
         condition=read_condition(request.header, _SOURCE),
         customer_key=customer_key(request.header, _SOURCE),
     )

@@ -94,7 +94,9 @@ async def _find(
     refuse_encryption_header(request.headers)
     version_id = request.query.get("versionId") or None
     try:
-        version = await context.objects.head(request.bucket.id, request.key, version_id)
+        version = request.checked_version or await context.objects.head(
+            request.bucket.id, request.key, version_id
+        )
     except KeyIsDeleted as marker:
         raise marker_error(marker, request, named=version_id is not None) from None
     check_key(version.meta.encryption, secret)

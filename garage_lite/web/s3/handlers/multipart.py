@@ -7,6 +7,7 @@ from typing import Final
 
 from garage_lite.core.errors import BadDigest
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
+from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import Checksum, ChecksumType
 from garage_lite.core.model.tags import initial_attributes
@@ -65,7 +66,10 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             checksum_algorithm=algorithm,
             checksum_type=kind,
             attributes=with_initial_lock(
-                initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                with_acl(
+                    initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                    request.acl,
+                ),
                 requested_lock(context, request, request.headers),
             ),
         )

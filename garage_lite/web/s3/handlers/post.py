@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from math import inf
 from typing import Final
 from urllib.parse import urlencode, urlsplit, urlunsplit
 
 from garage_lite.core.errors import EntityTooSmall
+from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import Checksum, ObjectVersion
@@ -158,14 +160,16 @@ async def open_form(
 async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
     form = request.form
     assert isinstance(form, PostForm) and request.bucket_name is not None
-    policy = read_policy(form.fields["policy"])
+    # An unsigned form has no policy of its own. The bucket's policy has allowed it.
+    policy = PostPolicy(inf, ()) if request.is_anonymous else read_policy(form.fields["policy"])
     request.key = form.key
     named = {"bucket": request.bucket_name, **form.fields}
     if named["bucket"] != request.bucket_name:
         raise S3Error(
             "AccessDenied", "Invalid according to Policy: the form is for another bucket."
         )
-    policy.check(named | {"key": request.key.decode()}, context.clock.now_us() / 1_000_000)
+    if not request.is_anonymous:
+        policy.check(named | {"key": request.key.decode()}, context.clock.now_us() / 1_000_000)
     headers = form.headers
     check_supported_headers(headers, new_object=True)
     declared = parse_declared_body(headers, UNSIGNED_PAYLOAD)
@@ -181,7 +185,8 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             sse_s3=wants_sse_s3(headers),
             guard=write_condition(headers.get),
             attributes=with_initial_lock(
-                initial_attributes(tags), requested_lock(context, request, headers)
+                with_acl(initial_attributes(tags), request.acl),
+                requested_lock(context, request, headers),
             ),
         )
     )

@@ -6,13 +6,16 @@ from typing import Final
 
 from garage_lite.core.errors import CallerError, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
+from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.actions import versioned
 from garage_lite.web.s3.auth.lock_headers import may_bypass, requested_lock
+from garage_lite.web.s3.auth.permissions import denial, is_allowed
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
@@ -78,7 +81,10 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
             sse_s3=wants_sse_s3(request.headers),
             guard=write_condition(request.header),
             attributes=with_initial_lock(
-                initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                with_acl(
+                    initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                    request.acl,
+                ),
                 requested_lock(context, request, request.headers),
             ),
         )
@@ -124,17 +130,28 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
             "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
         )
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
-    fitting = [item for item in wanted if len(item.key) <= KEY_BYTES_MAX]
+    refusals = [_refusal(request, item) for item in wanted]
+    fitting = [item for item, refusal in zip(wanted, refusals, strict=True) if refusal is None]
     fitting = [item._replace(bypass=may_bypass(request, item.key)) for item in fitting]
     results = iter(await context.objects.delete_many(request.bucket, fitting))
     deleted, failed = [], []  # separate lists, in the order of the API's schema
-    for item in wanted:
-        result = next(results) if len(item.key) <= KEY_BYTES_MAX else KeyTooLong()
+    for item, refusal in zip(wanted, refusals, strict=True):
+        result = refusal or next(results)
         if isinstance(result, CallerError):
             failed.append(_error_row(item, as_s3_error(result)))
         elif not quiet:
             deleted.append(_deleted_row(item, result))
     return xml_response("DeleteResult", "".join([*deleted, *failed]))
+
+
+def _refusal(request: S3Request, item: DeleteKey) -> CallerError | None:
+    """Return the reason why one key of a DeleteObjects request may not be deleted, if any."""
+    if len(item.key) > KEY_BYTES_MAX:
+        return KeyTooLong()
+    action = versioned("s3:DeleteObject", item.version_id)
+    if is_allowed(request, action, item.key, item.version_id or ""):
+        return None
+    return denial(request, action)
 
 
 def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:

@@ -21,6 +21,8 @@ from garage_lite.core.model.tags import (
     from_document,
 )
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.permissions import tests_tags
+from garage_lite.web.s3.handlers.access.objects import check_object
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import read_body, tree_xml
 from garage_lite.web.s3.protocol.context import S3Context
@@ -36,7 +38,9 @@ XML_BYTES_MAX: Final = 256 * 1024
 async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
     version_id = request.query.get("versionId") or None
     try:
-        version = await context.objects.head(request.bucket.id, request.key, version_id)
+        version = request.checked_version or await context.objects.head(
+            request.bucket.id, request.key, version_id
+        )
     except KeyIsDeleted as marker:
         raise marker_error(marker, request, named=version_id is not None) from None
     tags = from_attributes(version.attributes)
@@ -45,6 +49,8 @@ async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResp
 
 async def put_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
     tags = parse_tagging(await read_body(request, XML_BYTES_MAX), OBJECT_TAGS_MAX)
+    if tests_tags(request):
+        await check_object(context, request, tags)
     return HttpResponse(headers=_version_header(await _set(context, request, tags)))
 
 

@@ -24,17 +24,9 @@ ERRORS: Final = {
     "GetBucketIntelligentTieringConfiguration": _NO_CONFIGURATION,
     "GetBucketInventoryConfiguration": _NO_CONFIGURATION,
     "GetBucketMetricsConfiguration": _NO_CONFIGURATION,
-    "GetBucketOwnershipControls": (
-        "OwnershipControlsNotFoundError",
-        "The bucket ownership controls were not found",
-    ),
     "GetBucketReplication": (
         "ReplicationConfigurationNotFoundError",
         "The replication configuration was not found",
-    ),
-    "GetPublicAccessBlock": (
-        "NoSuchPublicAccessBlockConfiguration",
-        "The public access block configuration was not found",
     ),
 }
 _NO_MORE: Final = "<IsTruncated>false</IsTruncated>"

@@ -30,6 +30,7 @@ class S3Settings:
     """Whether this endpoint terminates TLS itself."""
     host_id: str = "garage-lite"
     """Identifies this node in responses (HostId)."""
+    trusted_proxies: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from garage_lite.core.limits import HEADER_BYTES_MAX
 from garage_lite.web.s3.protocol.xml import DECLARATION, escape
 
 STATUS: Final[dict[str, int]] = {
+    "AccessControlListNotSupported": 400,
     "AccessDenied": 403,
     "AccessForbidden": 403,
     "AuthorizationHeaderMalformed": 400,
@@ -32,6 +33,7 @@ STATUS: Final[dict[str, int]] = {
     "InternalError": 500,
     "InvalidAccessKeyId": 403,
     "InvalidArgument": 400,
+    "InvalidBucketAclWithObjectOwnership": 400,
     "InvalidBucketName": 400,
     "InvalidBucketState": 409,
     "InvalidChunkSizeError": 403,
@@ -111,6 +113,8 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
     core.InvalidRange: "InvalidRange",
     core.KeyTooLong: "KeyTooLongError",
     core.HeadersTooLarge: "RequestHeaderSectionTooLarge",
+    core.MalformedPolicy: "MalformedPolicy",
+    core.AclConflict: "InvalidBucketAclWithObjectOwnership",
     core.InvalidTag: "InvalidTag",
     core.NotAllowedHere: "InvalidRequest",
     core.InvalidSetting: "InvalidRequest",

@@ -17,11 +17,15 @@ from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import S3Operation, Scope
-from garage_lite.web.s3.protocol.signature import VerifiedSignature
+from garage_lite.web.s3.protocol.signature import ANONYMOUS, VerifiedSignature
 
 if TYPE_CHECKING:
     from garage_lite.core.model.access_keys import AccessKey
     from garage_lite.core.model.buckets import Bucket
+    from garage_lite.core.model.objects import ObjectVersion
+    from garage_lite.core.model.tags import Tags
+    from garage_lite.web.http.origin import Environment
+    from garage_lite.web.http.response import Connection
 
 
 class AnnouncedDigests(Protocol):
@@ -50,6 +54,12 @@ class FormFields(Protocol):
 
     @property
     def fields(self) -> Mapping[str, str]: ...
+    @property
+    def headers(self) -> Mapping[str, str]: ...
+    @property
+    def key(self) -> bytes: ...
+    @property
+    def tags(self) -> Tags: ...
 
 
 class S3Request:
@@ -60,11 +70,16 @@ class S3Request:
     """
 
     __slots__ = (
+        "acl",
         "body",
         "bucket",
         "bucket_name",
         "by_policy",
         "exchange",
+        "checked_version",
+        "checks_object",
+        "connection",
+        "environment",
         "form",
         "header",
         "headers",
@@ -84,7 +99,15 @@ class S3Request:
     body: IncomingBody
     exchange: HttpExchange
     by_policy: bool
-    """Whether the request is allowed by public access, not by the access key's permissions."""
+    """Whether the request needs a policy or an object's ACL, beyond the key's permissions."""
+    checks_object: bool
+    """Whether the request can only be authorized by looking at the stored object."""
+    checked_version: ObjectVersion | None
+    """The version on which that decision was based. A read must return this one."""
+    acl: str | None
+    """The ACL to store with a new object."""
+    connection: Connection
+    environment: Environment
     form: FormFields | None
     """The form of a PostObject request."""
 
@@ -93,8 +116,8 @@ class S3Request:
     ) -> None:
         """`headers` are as received: names may be in any case and may repeat."""
         self.method = method
-        self.form = None
-        self.by_policy = False
+        self.form = self.checked_version = self.acl = None
+        self.by_policy = self.checks_object = False
         self.target = target if target[:1] == "/" else origin_form(target)
         self.headers = join_headers(headers.items())
         """Headers by lower-case name, with repeated ones joined by commas. `hoist` adds the
@@ -114,6 +137,15 @@ class S3Request:
     @property
     def access_key(self) -> AccessKey:
         return self.verified.key
+
+    @property
+    def is_anonymous(self) -> bool:
+        return self.verified.key is ANONYMOUS.key
+
+    @property
+    def object_headers(self) -> Mapping[str, str]:
+        """The headers that describe a new object. A form has them in its fields."""
+        return self.headers if self.form is None else self.form.headers
 
     @property
     def key_id(self) -> str:

@@ -24,6 +24,10 @@ class VerifiedSignature(NamedTuple):
     signature: str = ""
 
 
+ANONYMOUS: Final = VerifiedSignature(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
+"""The identity of unsigned requests: a key with no permissions, and the id "-" for the log."""
+
+
 class SigningKey:
     """A reusable HMAC-SHA256 (RFC 2104) for one key of at most 64 bytes.
 

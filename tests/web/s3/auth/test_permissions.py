@@ -19,7 +19,6 @@ import pytest_asyncio
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.handlers.policy import _LISTS, _LOCATES, _READS
 from garage_lite.web.s3.protocol.operations import (
     OPERATIONS,
     ROUTES,
@@ -199,7 +198,66 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
         if answer.status != 403:
             assert answer.status == 200, cell
             opened.add(cell.operation.name)
-    assert opened == (set() if caller == "expired" else _READS | _LISTS | _LOCATES)
+    lists = {"HeadBucket", "ListObjects", "ListObjectsV2"}
+    public = {"GetObject", "HeadObject", "GetBucketLocation", *lists}
+    assert opened == (set() if caller == "expired" else public)
+
+
+# --- policies that allow or deny everything, and an object with a public ACL
+
+ON_BUCKET = [
+    cell
+    for cell in CELLS
+    if cell.scope is not Scope.SERVICE and cell.operation.implemented
+    if cell.operation.name != "CreateBucket"
+]
+REPAIRS = {"GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"}
+
+
+async def refused_under(m: Matrix, effect: str, principal: str, caller: str) -> set[str]:
+    """Return the operations that the caller is refused under a statement about all actions."""
+    statement = {"Effect": effect, "Principal": principal, "Action": "s3:*"}
+    body = json.dumps({"Statement": statement | {"Resource": f"arn:aws:s3:::{BUCKET}*"}}).encode()
+    refused = set()
+    for cell in ON_BUCKET:
+        if m.names.resolve(BUCKET).policy.value is None:
+            assert (await m.call("PUT", f"/{BUCKET}", "policy=", body=body)).status == 204
+        answer = await m.ask(cell, caller)
+        assert answer.status < 500, cell
+        if answer.status == 403:
+            refused.add(cell.operation.name)
+    assert (await m.call("DELETE", f"/{BUCKET}", "policy=")).status == 204
+    return refused
+
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_policy_allows_and_denies_every_operation(m: Matrix) -> None:
+    everything = {cell.operation.name for cell in ON_BUCKET}
+    stranger = m.callers["stranger"].id
+    assert await refused_under(m, "Allow", stranger, "stranger") == set()
+    assert await refused_under(m, "Allow", stranger, "anonymous") == everything
+    assert await refused_under(m, "Allow", "*", "anonymous") == REPAIRS | {"DeleteBucket"}
+    assert await refused_under(m, "Allow", "*", "expired") == everything
+    await m.buckets.allow(m.names.resolve(BUCKET).id, stranger, Permission.ALL)
+    # DeleteObjects reports a refusal for each key in its body, and this request has no body.
+    assert await refused_under(m, "Deny", "*", "stranger") == everything - REPAIRS - {
+        "DeleteObjects"
+    }
+    await m.buckets.deny(m.names.resolve(BUCKET).id, stranger, Permission.ALL)
+
+
+@pytest.mark.asyncio(loop_scope="module")
+@pytest.mark.parametrize("caller", ["anonymous", "stranger"])
+async def test_a_public_acl_opens_only_reading_the_object(m: Matrix, caller: str) -> None:
+    await m.call("PUT", "/public")
+    await m.call("DELETE", "/public", "policy=")
+    rule = b"<Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>"
+    body = b"<OwnershipControls>" + rule + b"</OwnershipControls>"
+    await m.call("PUT", "/public", "ownershipControls=", body=body)
+    await m.call("PUT", "/public/there", body=b"x", headers={"x-amz-acl": "public-read"})
+    cells = [cell for cell in ON_BUCKET if cell.operation.name != "PostObject"]
+    opened = {c.operation.name for c in cells if (await ask_public(m, c, caller)).status != 403}
+    assert opened == {"GetObject", "HeadObject"}
 
 
 # --- rules that hold for every kind of request

@@ -1,4 +1,4 @@
-"""Tests that bucket policies grant public reads and listings, and that others are rejected."""
+"""Tests public reads and listings by a bucket policy, and the refusal of invalid policies."""
 
 from __future__ import annotations
 
@@ -184,23 +184,26 @@ async def test_what_is_no_policy(w: S3World, body: bytes) -> None:
 @pytest.mark.parametrize(
     "statement",
     [
-        READ | {"Effect": "Deny"},
+        READ | {"Effect": "Maybe"},
         READ | {"Principal": {"AWS": "arn:aws:iam::1:root"}},
+        READ | {"Principal": {"Service": "logging.s3.amazonaws.com"}},
         {name: value for name, value in READ.items() if name != "Principal"}
         | {"NotPrincipal": "*"},
-        READ | {"Action": "s3:*"},
-        READ | {"Action": "s3:PutObject"},
-        READ | {"Resource": f"{ARN}/*.jpeg"},
+        READ | {"NotAction": "s3:PutObject"},
+        READ | {"Action": "s3:GetObjet"},
         READ | {"Resource": f"{ARN}/${{aws:username}}"},
-        READ | {"Condition": {"Bool": {"aws:SecureTransport": "true"}}},
-        LIST | {"Condition": {"StringEquals": {"s3:prefix": "a*"}}},
-        LIST | {"Condition": {"StringNotLike": {"s3:prefix": "a"}}},
+        READ | {"Resource": f"{ARN}/\ud800"},
+        READ | {"Condition": {"Bool": {"aws:MultiFactorAuthPresent": "true"}}},
+        READ | {"Condition": {"StringEquals": {"aws:SourceIp": "10.0.0.1"}}},
+        READ | {"Condition": {"IpAddress": {"aws:SourceIp": "10.0.0"}}},
+        READ | {"Condition": {"StringLike": {"s3:prefix": "a"}}},
+        READ | {"Action": "s3:*", "Condition": {"Null": {"s3:ExistingObjectTag/a": "true"}}},
         LIST | {"Condition": {"StringLike": {"s3:prefix": "a"}, "StringEquals": {}}},
-        LIST | {"Condition": {"StringLike": {"s3:delimiter": "a"}}},
+        LIST | {"Condition": {"ArnLike": {"s3:delimiter": "a"}}},
     ],
 )
-async def test_what_could_not_be_kept(w: S3World, statement: Any) -> None:
-    await refused(w, policy(READ, statement), 501, "NotImplemented")
+async def test_what_would_not_be_enforced_is_refused(w: S3World, statement: Any) -> None:
+    await refused(w, policy(READ, statement), 400, "MalformedPolicy")
 
 
 async def refused(w: S3World, body: bytes, status: int, code: str) -> None:

@@ -1,0 +1,9 @@
+"""Access control beyond a key's permissions: bucket policies, public access blocks and ACLs.
+
+wildcard    matching of `*` and `?` in linear time
+actions     the actions that a policy can name
+conditions  condition keys and operators
+statements  a compiled policy and its evaluation
+parser      validation and compilation of a policy's text
+settings    a bucket's stored policy, public access block and object ownership
+"""

@@ -1,0 +1,55 @@
+"""The actions that a bucket policy can name, spelled as in AWS."""
+
+from __future__ import annotations
+
+from typing import Final
+
+
+def _actions(names: str) -> frozenset[str]:
+    return frozenset(f"s3:{name}" for name in names.split())
+
+
+GET_OBJECT: Final = "s3:GetObject"
+LIST_BUCKET: Final = "s3:ListBucket"
+GET_LOCATION: Final = "s3:GetBucketLocation"
+
+ON_EXISTING_OBJECTS: Final = _actions(
+    """
+    GetObject GetObjectVersion GetObjectAttributes GetObjectVersionAttributes
+    GetObjectAcl GetObjectVersionAcl PutObjectAcl PutObjectVersionAcl
+    GetObjectTagging GetObjectVersionTagging PutObjectTagging PutObjectVersionTagging
+    DeleteObjectTagging DeleteObjectVersionTagging
+    """
+)
+"""Actions whose conditions can test the tags of the stored object."""
+ON_OBJECTS: Final = ON_EXISTING_OBJECTS | _actions(
+    """
+    PutObject DeleteObject DeleteObjectVersion AbortMultipartUpload ListMultipartUploadParts
+    GetObjectRetention PutObjectRetention GetObjectLegalHold PutObjectLegalHold
+    BypassGovernanceRetention RestoreObject GetObjectTorrent
+    """
+)
+LISTINGS: Final = _actions("ListBucket ListBucketVersions ListBucketMultipartUploads")
+ON_BUCKETS: Final = LISTINGS | _actions(
+    """
+    DeleteBucket GetBucketLocation GetBucketAcl PutBucketAcl GetBucketCORS PutBucketCORS
+    GetBucketPolicy PutBucketPolicy DeleteBucketPolicy GetBucketPolicyStatus
+    GetBucketPublicAccessBlock PutBucketPublicAccessBlock
+    GetBucketOwnershipControls PutBucketOwnershipControls GetBucketTagging PutBucketTagging
+    GetBucketVersioning PutBucketVersioning GetBucketWebsite PutBucketWebsite DeleteBucketWebsite
+    GetLifecycleConfiguration PutLifecycleConfiguration
+    GetEncryptionConfiguration PutEncryptionConfiguration
+    GetBucketObjectLockConfiguration PutBucketObjectLockConfiguration
+    GetBucketNotification PutBucketNotification GetBucketLogging PutBucketLogging
+    GetBucketRequestPayment PutBucketRequestPayment
+    GetAccelerateConfiguration PutAccelerateConfiguration
+    GetAnalyticsConfiguration PutAnalyticsConfiguration
+    GetIntelligentTieringConfiguration PutIntelligentTieringConfiguration
+    GetInventoryConfiguration PutInventoryConfiguration
+    GetMetricsConfiguration PutMetricsConfiguration
+    GetReplicationConfiguration PutReplicationConfiguration
+    """
+)
+ALL: Final = ON_OBJECTS | ON_BUCKETS
+WRITES: Final = frozenset(name for name in ALL if not name.startswith(("s3:Get", "s3:List")))
+"""Actions that change an object or a setting."""

@@ -1,0 +1,235 @@
+"""Validates the text of a bucket policy and compiles it.
+
+Whatever this server would not enforce is refused, because a policy that is stored but ignored would
+mislead its owner.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from functools import lru_cache
+from typing import Any, Final
+
+from garage_lite.core.errors import MalformedPolicy
+from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX, BUCKET_POLICY_DEPTH_MAX
+from garage_lite.core.model.access import actions
+from garage_lite.core.model.access.conditions import (
+    EXISTING_TAG,
+    LISTING_KEYS,
+    Condition,
+    compile_condition,
+)
+from garage_lite.core.model.access.statements import Policy, Statement
+from garage_lite.core.model.access.wildcard import Patterns
+
+ARN: Final = "arn:aws:s3:::"
+_IAM_ARN: Final = "arn:aws:iam::"
+_VERSIONS: Final = ("2012-10-17", "2008-10-17")
+_NEGATABLE: Final = ("Principal", "Action", "Resource")
+_FIELDS: Final = ("Sid", "Effect", "Condition", *_NEGATABLE, *(f"Not{n}" for n in _NEGATABLE))
+
+
+def policy_text(body: bytes) -> str:
+    """Check the size, encoding and depth of a new policy. Raises MalformedPolicy."""
+    if len(body) > BUCKET_POLICY_BYTES_MAX:
+        raise too_large()
+    try:
+        text = body.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise MalformedPolicy(f"Policies must be UTF-8: byte {error.start} is invalid") from None
+    depth, quoted, escaped = 0, False, False
+    for position, character in enumerate(text):
+        if quoted:
+            quoted, escaped = escaped or character != '"', not escaped and character == "\\"
+            continue
+        quoted = character == '"'
+        depth += (character in "[{") - (character in "]}")
+        if depth > BUCKET_POLICY_DEPTH_MAX:
+            raise _invalid_json(json.JSONDecodeError("Nested too deeply", text, position))
+    return text
+
+
+def too_large() -> MalformedPolicy:
+    return MalformedPolicy(
+        f"Policy exceeds the maximum allowed document size of {BUCKET_POLICY_BYTES_MAX} bytes."
+    )
+
+
+def parse_policy(text: str, bucket_names: Collection[str] | None = None) -> Policy:
+    """Compile a policy. Raises MalformedPolicy.
+
+    Each resource must use one of `bucket_names`. None skips that check, for a stored policy.
+    """
+    try:
+        # Numbers stay text, as in the values of a request.
+        root = json.loads(text, object_pairs_hook=_object, parse_int=str, parse_float=str)
+    except json.JSONDecodeError as error:
+        raise _invalid_json(error) from None
+    except RecursionError:
+        raise MalformedPolicy("Policies must be valid JSON: Nested too deeply") from None
+    _check_fields(root, ("Version", "Id", "Statement"), "A policy")
+    if root.get("Version", _VERSIONS[0]) not in _VERSIONS:
+        raise MalformedPolicy("The policy must contain a valid version string")
+    found = root.get("Statement")
+    found = [found] if isinstance(found, dict) else found
+    if not isinstance(found, list) or not found:
+        raise MalformedPolicy("Missing required field Statement")
+    statements = []
+    for number, members in enumerate(found, 1):
+        try:
+            statements.append(_statement(members, bucket_names))
+        except MalformedPolicy as error:
+            raise MalformedPolicy(f"{error.message[:300]} (statement {number})") from None
+    return Policy(statements)
+
+
+def _invalid_json(error: json.JSONDecodeError) -> MalformedPolicy:
+    return MalformedPolicy(
+        f"Policies must be valid JSON: {error.msg.removesuffix(' at')}"
+        f" at line {error.lineno}, column {error.colno}"
+    )
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Build a JSON object. Reject duplicate names, since only one of them could take effect."""
+    members: dict[str, Any] = {}
+    for name, value in pairs:
+        if name in members:
+            raise MalformedPolicy(f"The field {name[:100]!a} appears twice in one object")
+        members[name] = value
+    return members
+
+
+def _check_fields(members: Any, known: Collection[str], what: str) -> None:
+    if not isinstance(members, dict):
+        raise MalformedPolicy(f"{what} must be a JSON object")
+    for name in members:
+        if name not in known:
+            raise MalformedPolicy(f"Unknown field {name[:100]!a}")
+
+
+def _statement(members: Any, bucket_names: Collection[str] | None) -> Statement:
+    _check_fields(members, _FIELDS, "A statement")
+    if members.get("Effect") not in ("Allow", "Deny"):
+        raise MalformedPolicy("Effect must be Allow or Deny")
+    deny = members["Effect"] == "Deny"
+    principal, not_principal = _either(members, "Principal")
+    if not_principal and not deny:
+        raise MalformedPolicy("NotPrincipal can only be used with the Effect Deny")
+    key_ids = _key_ids(principal)
+    action, not_action = _either(members, "Action")
+    groups = [_matching_actions(pattern) for pattern in _texts(action, "Action")]
+    resource, not_resource = _either(members, "Resource")
+    resources = [_resource(arn, bucket_names) for arn in _texts(resource, "Resource")]
+    on_bucket = any(whole for whole, _ in resources)
+    objects = [pattern for _, pattern in resources if pattern is not None]
+    applicable = actions.ON_BUCKETS if on_bucket != not_resource else frozenset()
+    if objects or not_resource:
+        applicable |= actions.ON_OBJECTS
+    named = frozenset[str]().union(*groups)
+    if not_action:
+        named = actions.ALL - named
+        groups = [named]
+    if any(applicable.isdisjoint(group) for group in groups):
+        raise MalformedPolicy("Action does not apply to any resource(s) in statement")
+    return Statement(
+        deny=deny,
+        everyone=("*" in key_ids) != not_principal,
+        key_ids=frozenset() if "*" in key_ids else key_ids,
+        actions=named & applicable,
+        on_bucket=on_bucket,
+        objects=Patterns(objects),
+        not_resource=not_resource,
+        conditions=_conditions(members.get("Condition"), named & applicable),
+    )
+
+
+def _either(members: dict[str, Any], name: str) -> tuple[Any, bool]:
+    """Return the value of a field or of its Not form, and whether it is the Not form."""
+    negated = f"Not{name}" in members
+    if negated and name in members:
+        raise MalformedPolicy(f"{name} and Not{name} cannot be used together")
+    if not negated and name not in members:
+        raise MalformedPolicy(f"Missing required field {name}")
+    return members[f"Not{name}" if negated else name], negated
+
+
+def _texts(value: Any, what: str) -> list[str]:
+    """Return a string, or a list of strings, as a list."""
+    values = value if isinstance(value, list) else [value]
+    texts = [str(each).lower() if isinstance(each, bool) else each for each in values]
+    if not texts or not all(isinstance(text, str) for text in texts):
+        raise MalformedPolicy(f"{what} must be a string or a non-empty list of strings")
+    for text in texts:
+        if "${" in text:
+            raise MalformedPolicy(f"Policy variables are not supported: {text!a}")
+        if any("\ud800" <= character <= "\udfff" for character in text):
+            raise MalformedPolicy(f"{what} is not valid Unicode: {text!a}")
+    return texts
+
+
+def _key_ids(principal: Any) -> frozenset[str]:
+    """Return the access key ids that a principal names. `*` stands for everyone."""
+    kinds = principal if isinstance(principal, dict) else {"AWS": principal}
+    if not kinds or not kinds.keys() <= {"AWS", "CanonicalUser"}:
+        raise MalformedPolicy("Invalid principal in policy: only * and access keys are supported")
+    return frozenset(_key_id(name) for each in kinds.values() for name in _texts(each, "Principal"))
+
+
+def _key_id(name: str) -> str:
+    if not name.startswith("arn:"):
+        return name
+    account, _, resource = name.removeprefix(_IAM_ARN).partition(":")
+    key_id = account if resource == "root" else resource.removeprefix("user/")
+    if not name.startswith(_IAM_ARN) or key_id in (resource, "*"):
+        raise MalformedPolicy(f"Invalid principal in policy: {name!a}")
+    return key_id
+
+
+def _matching_actions(pattern: str) -> frozenset[str]:
+    found = _expand(pattern.lower()) if len(pattern) < 100 else None
+    if not found:
+        raise MalformedPolicy(f"Policy has invalid action: {pattern!a}")
+    return found
+
+
+@lru_cache(maxsize=64)
+def _expand(pattern: str) -> frozenset[str]:
+    patterns = Patterns([pattern])
+    return frozenset(action for action in actions.ALL if patterns.matches(action.lower()))
+
+
+def _resource(arn: str, bucket_names: Collection[str] | None) -> tuple[bool, str | None]:
+    """Return whether an ARN covers the bucket itself, and its pattern of object keys, if any."""
+    name, slash, key = arn.removeprefix(ARN).partition("/")
+    is_open = name.endswith("*") and (not slash or key == "*")
+    if bucket_names is not None:
+        known = name in bucket_names or (is_open and name[:-1] in ("", *bucket_names))
+        if not arn.startswith(ARN) or not known:
+            example = min(bucket_names, default="BUCKET")
+            raise MalformedPolicy(
+                f"Policy has invalid resource: it must be in {ARN}{example}, but is {arn!a}"
+            )
+    if slash:
+        return False, key
+    return True, "*" if is_open else None
+
+
+def _conditions(block: Any, named: frozenset[str]) -> tuple[Condition, ...]:
+    if block is None:
+        return ()
+    if not isinstance(block, dict) or not all(isinstance(t, dict) and t for t in block.values()):
+        raise MalformedPolicy("Condition must map each operator to condition keys and their values")
+    found = tuple(
+        compile_condition(operator, key, _texts(values, "The value of a condition"))
+        for operator, tested in block.items()
+        for key, values in tested.items()
+    )
+    for condition in found:
+        if condition.key in LISTING_KEYS and named.isdisjoint(actions.LISTINGS):
+            raise MalformedPolicy(f"The condition key {condition.key} applies only to listings")
+        others = named - actions.ON_EXISTING_OBJECTS
+        if condition.key.startswith(EXISTING_TAG) and others:
+            raise MalformedPolicy(f"s3:ExistingObjectTag does not apply to {min(others)}")
+    return found

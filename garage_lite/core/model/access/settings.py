@@ -1,0 +1,193 @@
+"""A bucket's access settings as stored: its policy, public access block and object ownership."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Any, Final
+
+from garage_lite.core.crdt import Lww, LwwMap
+from garage_lite.core.errors import MalformedPolicy
+from garage_lite.core.limits import BUCKET_POLICY_CACHE_BYTES
+from garage_lite.core.model.access import actions
+from garage_lite.core.model.access.conditions import PREFIX, Facts
+from garage_lite.core.model.access.parser import parse_policy
+from garage_lite.core.model.access.statements import Policy, Statement
+from garage_lite.core.model.access.wildcard import Patterns, is_simple
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.policy import EVERYTHING, PUBLIC_READ, PolicyDocument
+
+PUBLIC_ACCESS_BLOCK: Final = "public_access_block"
+"""Name of the bucket document that lists the `Block` settings that are on."""
+OWNERSHIP: Final = "ownership"
+"""Name of the bucket document that holds an `Ownership`."""
+ACL_ATTRIBUTE: Final = "acl"
+"""Name of the version attribute that holds `PRIVATE` or `PUBLIC_READ`."""
+PRIVATE: Final = "private"
+
+_DENY_ALL: Final = Policy([Statement(True, True, frozenset(), actions.ALL, True, Patterns("*"))])
+_PUBLIC_ACTIONS: Final = frozenset([actions.GET_OBJECT, actions.LIST_BUCKET, actions.GET_LOCATION])
+
+
+class Block(StrEnum):
+    """The settings of a public access block."""
+
+    NEW_ACLS = "BlockPublicAcls"
+    ACLS = "IgnorePublicAcls"
+    NEW_POLICY = "BlockPublicPolicy"
+    POLICY = "RestrictPublicBuckets"
+
+
+class Ownership(StrEnum):
+    ENFORCED = "BucketOwnerEnforced"
+    PREFERRED = "BucketOwnerPreferred"
+    WRITER = "ObjectWriter"
+
+
+def blocks(bucket: Bucket, setting: Block) -> bool:
+    return setting in (bucket.documents.get(PUBLIC_ACCESS_BLOCK) or ())
+
+
+def has_object_acls(bucket: Bucket) -> bool:
+    """Return whether the bucket's owner has switched ACLs on objects on."""
+    return bucket.documents.get(OWNERSHIP) in (Ownership.PREFERRED, Ownership.WRITER)
+
+
+def has_public_objects(bucket: Bucket) -> bool:
+    """Return whether the ACL `public-read` makes an object of this bucket public."""
+    return has_object_acls(bucket) and not blocks(bucket, Block.ACLS)
+
+
+def is_listed_by_acl(bucket: Bucket) -> bool:
+    """Return whether the bucket's ACL lets everyone list it."""
+    return (
+        bucket.acl.value == PUBLIC_READ
+        and not blocks(bucket, Block.ACLS)
+        and bucket.documents.get(OWNERSHIP) != Ownership.ENFORCED
+    )
+
+
+def with_acl(attributes: LwwMap[Any], acl: str | None) -> LwwMap[Any]:
+    """Add an ACL to the attributes of a new version. Any later update wins over it."""
+    return attributes if acl is None else LwwMap({**attributes.entries, ACL_ATTRIBUTE: Lww(0, acl)})
+
+
+class _PolicyCache:
+    """Compiled policies by text. The oldest are dropped when the texts exceed their budget."""
+
+    def __init__(self) -> None:
+        self.policies: dict[str, Policy] = {}
+        self._size = 0
+
+    def add(self, text: str) -> Policy:
+        try:
+            policy = parse_policy(text)
+        except MalformedPolicy:
+            policy = _DENY_ALL  # written by a later version, and it may deny anything
+        self._size += len(text)
+        while self._size > BUCKET_POLICY_CACHE_BYTES and self.policies:
+            oldest = next(iter(self.policies))
+            self._size -= len(oldest)
+            del self.policies[oldest]
+        self.policies[text] = policy
+        return policy
+
+
+_CACHE: Final = _PolicyCache()
+
+
+def policy_of(bucket: Bucket) -> Policy | None:
+    """Return the bucket's compiled policy, if it has one."""
+    document: PolicyDocument | None = bucket.policy.value
+    if document is None:
+        return None
+    return _CACHE.policies.get(document["text"]) or _CACHE.add(document["text"])
+
+
+def is_restricted(bucket: Bucket, policy: Policy) -> bool:
+    """Return whether the public access block suspends the Allow statements for everyone."""
+    return policy.is_public and bool(bucket.documents.entries) and blocks(bucket, Block.POLICY)
+
+
+def permits(
+    bucket: Bucket, action: str, key_id: str, key: str | None, facts: Facts, *, granted: bool
+) -> bool:
+    """Decide one action. `granted` tells whether permissions or an ACL allow it.
+
+    A Deny statement overrides everything. `key` is None for an action on the bucket itself.
+    """
+    policy = policy_of(bucket)
+    if policy is None:
+        return granted
+    if policy.denies(action, key_id, key, facts):
+        return False
+    return granted or policy.allows(
+        action, key_id, key, facts, public=not is_restricted(bucket, policy)
+    )
+
+
+def names_key(bucket: Bucket, key_id: str) -> bool:
+    """Return whether an Allow statement of the bucket's policy names the access key."""
+    return bucket.policy.value is not None and key_id in bucket.policy.value.get("keys", ())
+
+
+def policy_document(text: str, policy: Policy) -> PolicyDocument:
+    """Return the stored form of a policy."""
+    document = PolicyDocument(text=text, read=[], list=[])
+    if not all(map(_is_plain_public, policy.statements)):
+        allows = [statement for statement in policy.statements if not statement.deny]
+        document["keys"] = sorted({key_id for each in allows for key_id in each.key_ids})
+        return document
+    for statement in policy.statements:
+        if actions.GET_OBJECT in statement.actions:
+            document["read"] += statement.objects.texts
+        if actions.LIST_BUCKET in statement.actions:
+            document["list"] += statement.conditions[0].values if statement.conditions else [None]
+        if actions.GET_LOCATION in statement.actions:
+            document["locate"] = True
+    return document
+
+
+def _is_plain_public(statement: Statement) -> bool:
+    """Return whether a node below feature level 2 can enforce the statement."""
+    if statement.deny or not statement.everyone or statement.not_resource:
+        return False
+    if not statement.actions <= _PUBLIC_ACTIONS or not all(map(is_simple, statement.objects.texts)):
+        return False
+    if not statement.conditions:
+        return True
+    first, *others = statement.conditions
+    if others or first.key != PREFIX or statement.actions != {actions.LIST_BUCKET}:
+        return False
+    if first.operator == "StringEquals":
+        return not any(value.endswith(EVERYTHING) for value in first.values)
+    return first.operator == "StringLike" and all(map(is_simple, first.values))
+
+
+def public_access(bucket: Bucket) -> dict[str, list[str]]:
+    """Return the patterns that everyone may `read`, `list` and `write`, at most.
+
+    Conditions and Deny statements can narrow them. A change of settings counts as writing `*`.
+    """
+    found: dict[str, list[str]] = {"read": [], "list": [], "write": []}
+    found["list"] += [EVERYTHING] if is_listed_by_acl(bucket) else []
+    policy = policy_of(bucket)
+    if policy is None or is_restricted(bucket, policy):
+        return found
+    for statement in policy.statements:
+        if statement.deny or not statement.everyone:
+            continue
+        objects = [EVERYTHING] if statement.not_resource else list(statement.objects.texts)
+        if statement.actions & {actions.GET_OBJECT, "s3:GetObjectVersion"}:
+            found["read"] += objects
+        if statement.actions & actions.LISTINGS:
+            found["list"] += _listed_prefixes(statement)
+        if writes := statement.actions & actions.WRITES:
+            found["write"] += [EVERYTHING] if writes & actions.ON_BUCKETS else objects
+    return found
+
+
+def _listed_prefixes(statement: Statement) -> tuple[str, ...]:
+    for condition in statement.conditions:
+        if condition.key == PREFIX and condition.operator in ("StringEquals", "StringLike"):
+            return condition.values
+    return (EVERYTHING,)

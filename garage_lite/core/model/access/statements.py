@@ -1,0 +1,102 @@
+"""A compiled bucket policy and its evaluation.
+
+A policy belongs to one bucket, so a resource is either that bucket or a pattern of object keys. It
+keeps its meaning when the bucket gets another name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from garage_lite.core.model.access.conditions import EXISTING_TAG, REQUEST_TAG, Condition, Facts
+from garage_lite.core.model.access.wildcard import Patterns
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    deny: bool
+    everyone: bool
+    """Whether the statement applies to requesters who are not in `key_ids`."""
+    key_ids: frozenset[str]
+    """The access keys to which the statement applies, or those exempt from it if `everyone`."""
+    actions: frozenset[str]
+    on_bucket: bool
+    objects: Patterns
+    not_resource: bool = False
+    conditions: tuple[Condition, ...] = ()
+
+    def applies(self, key: str | None, facts: Facts) -> bool:
+        """Return whether resource and conditions match. `key` is None for the bucket itself."""
+        if (self.on_bucket if key is None else self.objects.matches(key)) == self.not_resource:
+            return False
+        for condition in self.conditions:
+            found = facts(condition.key)
+            if self.deny if found is None else not condition.holds(found):
+                return False
+        return True
+
+    @property
+    def is_public(self) -> bool:
+        """Whether the statement grants public access, as AWS defines it."""
+        limited = any(condition.excludes_public for condition in self.conditions)
+        return not self.deny and self.everyone and not limited
+
+
+class Policy:
+    """The statements of a policy, indexed by action."""
+
+    __slots__ = (
+        "_allows",
+        "_denies",
+        "is_public",
+        "statements",
+        "tests_existing_tags",
+        "tests_request_tags",
+    )
+
+    def __init__(self, statements: Sequence[Statement]) -> None:
+        self.statements = tuple(statements)
+        self._denies = _by_action(each for each in statements if each.deny)
+        self._allows = _by_action(each for each in statements if not each.deny)
+        self.is_public = any(each.is_public for each in statements)
+        self.tests_existing_tags = self._actions_testing(EXISTING_TAG)
+        """The actions whose outcome depends on the tags of the stored object."""
+        self.tests_request_tags = self._actions_testing(REQUEST_TAG.removesuffix("/"))
+        """The actions whose outcome depends on the tags in the request."""
+
+    def _actions_testing(self, prefix: str) -> frozenset[str]:
+        return frozenset(
+            action
+            for statement in self.statements
+            if any(condition.key.startswith(prefix) for condition in statement.conditions)
+            for action in statement.actions
+        )
+
+    def mentions(self, action: str, key_id: str) -> bool:
+        """Return whether an Allow statement covers the action and key, under some condition."""
+        return any(each.everyone or key_id in each.key_ids for each in self._allows.get(action, ()))
+
+    def denies(self, action: str, key_id: str, key: str | None, facts: Facts) -> bool:
+        """Return whether a Deny statement matches."""
+        for each in self._denies.get(action, ()):
+            if (key_id in each.key_ids) != each.everyone and each.applies(key, facts):
+                return True
+        return False
+
+    def allows(
+        self, action: str, key_id: str, key: str | None, facts: Facts, *, public: bool = True
+    ) -> bool:
+        """Return whether an Allow statement matches. Those for everyone count only if `public`."""
+        for each in self._allows.get(action, ()):
+            if (public if each.everyone else key_id in each.key_ids) and each.applies(key, facts):
+                return True
+        return False
+
+
+def _by_action(statements: Iterable[Statement]) -> dict[str, list[Statement]]:
+    index: dict[str, list[Statement]] = {}
+    for statement in statements:
+        for action in statement.actions:
+            index.setdefault(action, []).append(statement)
+    return index

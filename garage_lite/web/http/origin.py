@@ -1,0 +1,75 @@
+"""Determines a client's address and whether it uses TLS, also behind a reverse proxy.
+
+Any client can send X-Forwarded-For and X-Forwarded-Proto, so they count only if the connection
+comes from a trusted proxy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from ipaddress import ip_address, ip_network
+from typing import Final, NamedTuple
+
+from garage_lite.core.model.access.conditions import is_within
+from garage_lite.core.ports import Clock
+from garage_lite.web.http.response import Connection
+
+UNIX: Final = "unix"
+"""The entry of `trusted_proxies` that stands for the clients of a Unix socket."""
+_HOPS_MAX: Final = 16
+
+
+class Origin(NamedTuple):
+    address: str | None
+    """A valid IP address, or None if it is unknown."""
+    secure: bool
+
+
+class Environment:
+    """The clock and the trusted proxies of a listener."""
+
+    def __init__(self, clock: Clock, trusted_proxies: Sequence[str]) -> None:
+        self.clock = clock
+        self._trusts_unix = UNIX in trusted_proxies
+        self._networks = [ip_network(t, strict=False) for t in trusted_proxies if t != UNIX]
+        self._of_connection = lru_cache(maxsize=32)(self._direct)
+        self._of_hop = lru_cache(maxsize=256)(self._hop)
+
+    def origin(self, connection: Connection, header: Callable[[str], str | None]) -> Origin:
+        """Return the origin of a request. `header` looks up a header by its lower-case name."""
+        transport = connection.transport
+        if transport is None:
+            raise ConnectionResetError("the client has closed the connection")
+        peer = transport.get_extra_info("peername")
+        host = peer[0] if isinstance(peer, tuple) else UNIX
+        direct, trusted = self._of_connection(host, transport.get_extra_info("sslcontext") is None)
+        if not trusted:
+            return direct
+        address, secure = direct
+        # Each proxy appends its own client. Entries before the last untrusted one may be forged.
+        hops = header("x-forwarded-for")
+        for hop in reversed(hops.rsplit(",", _HOPS_MAX) if hops else ()):
+            address, trusted = self._of_hop(hop.strip()[:64])
+            if not trusted:
+                break
+        if scheme := header("x-forwarded-proto"):
+            secure = scheme.rpartition(",")[2].strip().lower() == "https"
+        return Origin(address, secure)
+
+    def _direct(self, host: str, is_plain: bool) -> tuple[Origin, bool]:
+        address, trusted = (None, self._trusts_unix) if host == UNIX else self._hop(host)
+        return Origin(address, not is_plain), trusted
+
+    def _hop(self, text: str) -> tuple[str | None, bool]:
+        """Return the IP address in `text`, which may have a port, and whether it is trusted."""
+        if text.startswith("["):
+            text = text[1:].partition("]")[0]
+        elif text.count(":") == 1:
+            text = text.partition(":")[0]
+        try:
+            parsed = ip_address(text.partition("%")[0])
+        except ValueError:
+            return None, False
+        address = str(getattr(parsed, "ipv4_mapped", None) or parsed)
+        return address, is_within(address, self._networks)

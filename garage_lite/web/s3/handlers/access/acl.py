@@ -1,0 +1,172 @@
+"""Canned ACLs of buckets and objects. Grants to single users are not supported.
+
+An object's ACL is stored only while the bucket's ownership controls switch ACLs on, so switching
+them on makes no earlier upload public.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.core.errors import AccessDenied, KeyIsDeleted
+from garage_lite.core.model.access.settings import (
+    ACL_ATTRIBUTE,
+    OWNERSHIP,
+    PRIVATE,
+    Block,
+    Ownership,
+    blocks,
+    has_object_acls,
+    has_public_objects,
+    is_listed_by_acl,
+)
+from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.policy import PUBLIC_READ
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.auth.permissions import denial, is_allowed
+from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import CANNED_ACLS, check_supported_headers
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import owner_xml, xml_response
+from garage_lite.web.s3.protocol.xml import escape
+
+CREATES_OBJECT: Final = frozenset(
+    ["PutObject", "PostObject", "CopyObject", "CreateMultipartUpload"]
+)
+_OWNER_CONTROLS: Final = "bucket-owner-full-control"
+_PUBLIC: Final = frozenset([PUBLIC_READ, "public-read-write", "authenticated-read"])
+_STORED_AS: Final = {
+    PUBLIC_READ: PUBLIC_READ,
+    **dict.fromkeys([PRIVATE, "bucket-owner-read", _OWNER_CONTROLS], PRIVATE),
+}
+"""The bucket's owner owns every object, so the ACLs that add only its rights equal `private`."""
+_GRANTS: Final = ((Permission.READ, "READ"), (Permission.WRITE, "WRITE"))
+_ALL_READ: Final = (
+    '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="Group">'
+    "<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee>"
+    "<Permission>READ</Permission></Grant>"
+)
+
+
+def check_upload(request: S3Request) -> None:
+    """Authorize the tags and the ACL of a new object, and set `acl` to the ACL to store.
+
+    Raises AccessDenied or S3Error.
+    """
+    bucket, canned = request.bucket, request.object_headers.get("x-amz-acl")
+    if bucket.policy.value is not None and RequestFacts(request).request_tags():
+        _require(request, "s3:PutObjectTagging")
+    if canned not in CANNED_ACLS:
+        return  # the handler rejects an unknown ACL
+    _check_settings(bucket, canned)
+    if has_object_acls(bucket):
+        if canned not in _STORED_AS:
+            raise _unsupported()
+        if canned == PUBLIC_READ:
+            _require(request, "s3:PutObjectAcl")
+        request.acl = _STORED_AS[canned]
+
+
+def _require(request: S3Request, action: str) -> None:
+    if not is_allowed(request, action, request.key):
+        raise denial(request, action)
+
+
+def _check_settings(bucket: Bucket, canned: str | None) -> None:
+    """Refuse an ACL that the ownership controls or the public access block forbid."""
+    if bucket.documents.get(OWNERSHIP) == Ownership.ENFORCED and canned != _OWNER_CONTROLS:
+        raise S3Error("AccessControlListNotSupported", "The bucket does not allow ACLs")
+    if canned in _PUBLIC and blocks(bucket, Block.NEW_ACLS):
+        raise AccessDenied(
+            "Access Denied. The ACL is public, and the bucket has BlockPublicAcls set."
+        )
+
+
+def _unsupported() -> S3Error:
+    return S3Error(
+        "NotImplemented",
+        "Only the canned ACLs 'private' and 'public-read' are implemented. An object can be"
+        " 'public-read' only if the bucket's ownership controls switch ACLs on.",
+        ("Header", "x-amz-acl"),
+    )
+
+
+async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
+    """Set `private`, or `public-read`, which allows anyone to list the bucket."""
+    canned = request.header("x-amz-acl")
+    _check_settings(request.bucket, canned)
+    if canned not in (PRIVATE, PUBLIC_READ):
+        raise _unsupported()
+    check_supported_headers(request.headers)
+    acl = canned if canned == PUBLIC_READ else None
+    await context.buckets.configure(request.bucket.id, {"acl": acl})
+    return HttpResponse()
+
+
+async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse:
+    bucket, canned = request.bucket, request.header("x-amz-acl")
+    _check_settings(bucket, canned)
+    acl, enabled = _STORED_AS.get(canned or ""), has_object_acls(bucket)
+    if acl is None or (acl == PUBLIC_READ and not enabled):
+        raise _unsupported()
+    check_supported_headers(request.headers)
+    version_id = request.query.get("versionId") or None
+    try:
+        version = await context.objects.head(bucket.id, request.key, version_id)
+        # An ACL from a time when ACLs were on must not return when they are switched on again.
+        if enabled or version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ:
+            version = await context.objects.set_attribute(
+                bucket.id, request.key, version_id, ACL_ATTRIBUTE, acl
+            )
+    except KeyIsDeleted as marker:
+        raise marker_error(marker, request, named=version_id is not None) from None
+    return HttpResponse(headers=[] if version.null else [("x-amz-version-id", version.version_id)])
+
+
+async def get_object_acl(context: S3Context, request: S3Request) -> HttpResponse:
+    """Return the ACL that is in effect for an object. The bucket's owner owns all its objects."""
+    version = request.checked_version or await context.objects.head(
+        request.bucket.id, request.key, request.query.get("versionId") or None
+    )
+    is_public = version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
+    return _acl(context, request, is_public=is_public and has_public_objects(request.bucket))
+
+
+async def get_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
+    """Return the permissions of the access keys and of the public as an ACL."""
+    return _acl(context, request, is_public=is_listed_by_acl(request.bucket))
+
+
+def _grants(bits: int) -> list[str]:
+    """Return the ACL grants for a key's permissions.
+
+    An owner gets only FULL_CONTROL, because clients recognize a private bucket by that single
+    grant.
+    """
+    if bits & Permission.OWNER:
+        return ["FULL_CONTROL"]
+    return [grant for permission, grant in _GRANTS if bits & permission]
+
+
+def _acl(context: S3Context, request: S3Request, *, is_public: bool) -> HttpResponse:
+    grants, owners = [_ALL_READ] if is_public else [], []
+    for key_id, bits in request.bucket.keys.items():
+        key = context.directory.key(key_id)
+        name = key.name.value if key else ""
+        owners += [owner_xml(key_id, name)] if bits & Permission.OWNER else []
+        grants += [
+            '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
+            f' xsi:type="CanonicalUser"><ID>{escape(key_id)}</ID><DisplayName>'
+            f"{escape(name)}</DisplayName></Grantee><Permission>{grant}</Permission></Grant>"
+            for grant in _grants(bits)
+        ]
+    owner = owner_xml(request.access_key.id, request.access_key.name.value)
+    if request.by_policy and owners:
+        owner = owners[0]
+    return xml_response(
+        "AccessControlPolicy",
+        f"{owner}<AccessControlList>{''.join(grants)}</AccessControlList>",
+    )
