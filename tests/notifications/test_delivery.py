@@ -87,7 +87,7 @@ async def test_a_target_that_hangs_delays_no_other_and_can_be_replaced(node, hoo
         assert not node.context.storage.events.failed
         await node.do("SetNotificationTarget", {"name": "stuck", "url": hook.url})
         await delete(node, "stuck", "y")
-    await until(lambda: len(hook.events) == 2)
+    await until(lambda: ("ObjectRemoved:Delete", "y") in hook.events)
     assert hook.requests[-1][1] is None, "the old token must not go to the new URL"
 
 

@@ -56,6 +56,7 @@ def test_acknowledged_events_survive_a_kill(tmp_path, capsys):
             assert pool.request("POST", form["url"], fields=fields).status == 204
         assert "thumbs" in run("notification status")
         node.kill()
+        run("doctor")
 
         hook.status = 200
         node.start()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.errors import DiskFull
+from garage_lite.core.errors import DiskFull, NotAllowedHere
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.notifications.events import event_message
 from garage_lite.core.model.notifications.rules import TARGETS
@@ -176,6 +177,16 @@ async def test_bad_rules_change_nothing(w):
         answer = await w.configure(content)
         assert answer.code == code and words.encode() in answer.body, content[:200]
     assert (await w.call("GET", "/bucket", "notification=")).body == before
+
+
+async def test_rules_need_the_feature_but_an_empty_configuration_does_not(tmp_path):
+    def refuse(feature):
+        raise NotAllowedHere(f"{feature.title} needs newer nodes.")
+
+    async with Notifying(tmp_path, wrap=lambda c: replace(c, require_feature=refuse)) as w:
+        assert b"needs newer nodes" in (await w.configure(config(*ALL))).body
+        assert (await w.configure("")).status == 200
+        assert not w.settings.documents.entries
 
 
 async def test_a_full_queue_counts_what_it_drops(w, monkeypatch, caplog):

@@ -59,7 +59,7 @@ class S3Service:
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
         )
-        request.exchange = exchange
+        request.request_id = exchange.request_id
         request.connection, request.environment = exchange.protocol, self._environment
         try:
             reply = await dispatch_request(

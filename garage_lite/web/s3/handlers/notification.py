@@ -40,11 +40,9 @@ _KINDS: Final = {f"{kind}Configuration": kind for kind in ("Topic", "Queue", "Cl
 def record_origin(request: S3Request) -> None:
     """Name the request in the events that it causes."""
     if rules_of(request.bucket):
-        exchange = request.exchange
-        transport = exchange.protocol.transport
-        peer = transport and transport.get_extra_info("peername")
-        address = peer[0] if isinstance(peer, tuple) else ""
-        ORIGIN.set(Origin(request.verified.key.id, address, exchange.request_id))
+        address = request.environment.origin(request.connection, request.header).address
+        key = "" if request.is_anonymous else request.verified.key.id
+        ORIGIN.set(Origin(key, address or "", request.request_id))
 
 
 async def put_configuration(context: S3Context, request: S3Request) -> HttpResponse:

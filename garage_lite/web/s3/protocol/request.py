@@ -14,7 +14,6 @@ from urllib.parse import unquote_to_bytes
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.objects.requests import Body
-from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import S3Operation, Scope
 from garage_lite.web.s3.protocol.signature import ANONYMOUS, VerifiedSignature
@@ -75,7 +74,7 @@ class S3Request:
         "bucket",
         "bucket_name",
         "by_policy",
-        "exchange",
+        "request_id",
         "checked_version",
         "checks_object",
         "connection",
@@ -97,7 +96,7 @@ class S3Request:
     verified: VerifiedSignature
     operation: S3Operation
     body: IncomingBody
-    exchange: HttpExchange
+    request_id: str
     by_policy: bool
     """Whether the request needs a policy or an object's ACL, beyond the key's permissions."""
     checks_object: bool
