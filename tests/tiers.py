@@ -87,6 +87,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
         "tests/cli/export/test_disks.py",
+        "tests/cli/test_cluster_key.py",
         "tests/cli/export/test_encrypted.py",
         "tests/cli/test_bucket_restore.py::test_a_real_node_goes_back_in_time",
         "tests/cli/export/test_running_node.py",

@@ -17,6 +17,7 @@ from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import key_from_seed, restore_node_key
 from garage_lite.core.ports import Files
+from garage_lite.core.store.keyring.key_file import add_to_key_file
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 
 
@@ -37,20 +38,23 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResul
     started.
 
     The caller must hold the lock on the metadata directory. An interrupted restore can be retried.
-    Raises NodeIsThere, DataDirError or ConfigError.
+    Raises NodeIsThere, DataDirError, ConfigError or ClusterKeyUnavailable.
     """
     directory = config.metadata_dir
     if files.exists(f"{directory}/metalog"):
         raise NodeIsThere(
             f"{directory} already holds a node's metadata, and a recovery kit is only for a node"
             " that has lost it. Start that node without the kit. Do not delete the metadata: the"
-            " kit cannot replace it"
+            " kit cannot replace it. If only the cluster key is lost, start the node and run"
+            " `garage-lite cluster-key import`"
         )
     if config.rpc_secret is not None and config.rpc_secret.hex() != kit.rpc_secret:
         raise NodeIsThere(
             "The configuration names another cluster by its rpc_secret: take that line out, or put"
             " the kit's cluster there"
         )
+    if kit.cluster_keys:
+        add_to_key_file(files, config.cluster_key_paths[0], kit.cluster_keys)
     key = key_from_seed(kit.node_key[:32])
     adopted = [each.path for each in config.data_dir if _adopt(files, each.path, key.node.hex())]
     if config.rpc_secret is None:

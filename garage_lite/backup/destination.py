@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from garage_lite.backup.cluster_keys import restored_key_file
 from garage_lite.backup.format import BackupFailed
 from garage_lite.backup.host import Host, is_within, parent_of
 from garage_lite.backup.settings import (
@@ -26,6 +27,7 @@ from garage_lite.backup.settings import (
 )
 from garage_lite.config import APPLIANCE_CONFIG_FILE, DEFAULT_CONFIG_FILE, embedded_table
 from garage_lite.config.joined import JOINED_NAME
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.config.schema import ROOT_KEYS, parse_section
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
@@ -64,6 +66,7 @@ class Plan:
     data_dirs: list[DataDirectory]
     config_file: str | None
     appliance: str | None
+    key_file: str
     files: dict[str, bytes | None] = field(default_factory=dict)
     """The files to write, in order, by path. None removes a file."""
     notes: list[str] = field(default_factory=list)
@@ -101,6 +104,9 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
     else:
         plan = _with_new_config(host, settings, config_file, appliance, wanted)
     own = _own_files(plan, saved)
+    if CLUSTER_KEYS_NAME in saved:
+        own[plan.key_file] = restored_key_file(host, plan.key_file, saved[CLUSTER_KEYS_NAME])
+        plan.notes.append(f"The cluster key is in {plan.key_file}.")
     plan.files = own | plan.files
     return plan
 
@@ -140,7 +146,13 @@ def _directories(host: Host, table: Table, config_file: str | None, appliance: s
         DataDirectory(**{**entry, "path": host.resolve(entry["path"])})
         for entry in values["data_dir"]
     ]
-    return Plan(host.resolve(values["metadata_dir"]), data_dirs, config_file, appliance)
+    metadata_dir = host.resolve(values["metadata_dir"])
+    # The wizard restores into a configuration file of another name, and names no appliance.
+    beside = parent_of(config_file or metadata_dir)
+    is_wizard = (config_file or "").startswith(f"{beside}/{CONFIG_NAME}.")
+    own = beside if is_wizard and host.files.exists(f"{beside}/{SETUP_NAME}") else appliance
+    key_file = values.get("cluster_key_file", f"{own or metadata_dir}/{CLUSTER_KEYS_NAME}")
+    return Plan(metadata_dir, data_dirs, config_file, appliance, host.resolve(key_file))
 
 
 def _with_existing_config(
@@ -176,11 +188,14 @@ def _with_new_config(
     if into is not None:
         table["data_dir"] = f"{into}/data"
         table.pop("metadata_snapshots_dir", None)
+        table.pop("cluster_key_file", None)
     elif isinstance(table.get("data_dir"), list):
         for entry, path in zip(table["data_dir"], paths["data_dir"], strict=False):
             entry["path"] = path
     else:
         table["data_dir"] = paths["data_dir"][0]
+    if not str(table.get("cluster_key_file", "/")).startswith("/"):
+        del table["cluster_key_file"]  # The directory that it was relative to is unknown.
     for setting in (*SECRET_SETTINGS, *CERTIFICATE_SETTINGS):
         section, name = _setting(table, setting)
         path = section.get(name)

@@ -160,7 +160,8 @@ class BackupService:
                     ) from error
                 return await run(Metadata, self._host, path, stack)
 
-            yield LocalSource(self._parts, await self._claimant(), run, open_metadata, self._note)
+            claimant, mark_saved = await self._claimant(), node.storage.keyring.mark_saved
+            yield LocalSource(self._parts, claimant, run, open_metadata, self._note, mark_saved)
 
     # --- the schedule
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from garage_lite import __version__
+from garage_lite.backup.cluster_keys import collect_keys
 from garage_lite.backup.folder import Claimant
 from garage_lite.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
 from garage_lite.backup.host import Host, InThread, threads
@@ -254,13 +255,17 @@ class LocalSource:
         run: InThread,
         open_metadata: Callable[[], Awaitable[Metadata]],
         record: Callable[[Change], Awaitable[None]] | None,
+        mark_keys_saved: Callable[[frozenset[str]], Awaitable[None]] | None = None,
     ) -> None:
-        """`run` must use a single thread. `record` changes the node's record of its backups."""
+        """`run` must use a single thread. `record` changes the node's record of its backups.
+        `mark_keys_saved` receives the ids of the cluster keys in a complete backup."""
         self.claimant = claimant
         self._parts = parts
         self._run = run
         self._open_metadata = open_metadata
         self._record = record
+        self._mark_keys_saved = mark_keys_saved
+        self._key_ids: frozenset[str] = frozenset()
         self._opened: Metadata | None = None
         self._files: dict[str, int] = {}
 
@@ -283,10 +288,14 @@ class LocalSource:
             metadata = self._opened = await self._open_metadata()
             if not metadata.damage:  # the layout may have changed since the source was opened
                 check_single_node(await self._run(stored_layout, metadata.rows), parts.key)
+            # After the snapshot, so that no object in it has a newer key.
+            keys = await self._run(collect_keys, parts.host, parts.config, metadata.rows, settings)
+            self._key_ids = keys.ids
             self._files = await self._run(metadata.files)
             summary = await self._run(metadata.summary, made_ms, parts.hostname)
         parallel = min(PARALLEL_BLOCKS_MAX, BACKUP_BLOCK_BYTES // parts.config.block_size)
-        return Contents(summary, settings, self._files, metadata.damage, max(1, parallel))
+        damage = [*metadata.damage, *keys.problems]
+        return Contents(summary, settings, self._files, damage, max(1, parallel))
 
     async def read(self, name: str, offset: int) -> bytes:
         if name not in self._files:
@@ -314,6 +323,8 @@ class LocalSource:
     async def succeeded(self, backup: GoodBackup) -> None:
         if self._record is not None:
             await self._record(lambda record: record.succeeded(backup))
+        if self._mark_keys_saved is not None:
+            await self._mark_keys_saved(self._key_ids)
 
 
 @contextlib.contextmanager

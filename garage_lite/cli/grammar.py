@@ -393,6 +393,21 @@ _NODE_COMMANDS: Final = (
         Positional("FILE", "Its recovery kit", kind="file"),
         run="local.recovery:restore",
     ),
+    command("cluster-key list", "List the keys of SSE-S3", run="local.cluster_key:list_keys"),
+    command("cluster-key rotate", "Use a new key for new objects", run="local.cluster_key:rotate"),
+    command(
+        "cluster-key import",
+        "Restore lost cluster keys on a running node",
+        Positional("FILE", "A recovery kit, a backup folder or a key file", kind="file"),
+        run="local.cluster_key:import_keys",
+    ),
+    command(
+        "cluster-key give-up",
+        "Stop reporting a key that is lost for good",
+        Positional("ID", "The key's id"),
+        _YES,
+        run="local.cluster_key:give_up",
+    ),
     command(
         "backup create",
         "Back up a single node into a folder, or update the backup there",

@@ -11,6 +11,7 @@ key, the problem and the allowed values. This package never opens a data directo
 
     schema          the keys of each section and their parsers
     joined          joined.toml, the cluster settings saved by `node join`
+    key_path        where the cluster key file is
     kubernetes      location and credentials of the Kubernetes API inside a pod
     secret_files    secrets from flags, the environment and files with mode 0600
 """
@@ -24,6 +25,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from garage_lite.config.joined import read_joined
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME, cluster_key_file
 from garage_lite.config.schema import (
     ADMIN_KEYS,
     CONSOLE_KEYS,
@@ -56,7 +58,6 @@ from garage_lite.core.wire.address import Address, Peer, TcpAddress
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"
 """The configuration file that the wizard writes on an appliance."""
-CLUSTER_KEYS_NAME: Final = "cluster_keys"
 
 
 @dataclass(frozen=True)
@@ -228,6 +229,9 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     for name in ("metadata_dir", "metadata_snapshots_dir"):
         if name in values:
             values[name] = os.path.abspath(values[name])
+    values["cluster_key_file"] = cluster_key_file(
+        values.get("cluster_key_file"), values["metadata_dir"], source
+    )
     values["data_dir"] = tuple(
         DataDirectory(**{**entry, "path": os.path.abspath(entry["path"])})
         for entry in values["data_dir"]

@@ -265,6 +265,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "metadata_dir": Key(_string, required=True),
     "data_dir": Key(_data_dir, required=True),
     "metadata_snapshots_dir": Key(_string),
+    "cluster_key_file": Key(_string),
     "metadata_fsync": Key(_bool),
     "data_fsync": Key(_bool),
     "metadata_auto_snapshot_interval": Key(_duration, name="metadata_auto_snapshot_interval_ms"),

@@ -17,6 +17,7 @@ GRAMMAR = """
 server status health stats convert-db json-api completions admin-api-schema repair offline-repair
 node id/connect/invite/invitations/revoke/join/reachable/admit/remove/limit
 recovery-kit create/restore
+cluster-key list/rotate/import/give-up
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption

@@ -34,6 +34,10 @@ ELSEWHERE = {
         (" ".join(path) for path in COMMANDS if path[0] == "notification"),
         "tests/notifications, with a receiver",
     ),
+    **dict.fromkeys(
+        (f"cluster-key {verb}" for verb in ("list", "rotate", "import", "give-up")),
+        "test_cluster_key.py",
+    ),
     "export": "tests/cli/export",
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     "meta compact": "test_cluster_output.py",

@@ -23,7 +23,7 @@ from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
-from garage_lite.config import CLUSTER_KEYS_NAME
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.disk.lsm.salvage import ReadableRows

@@ -6,6 +6,7 @@ privileged     `caretaker`, the privileged service
 join           `node join`
 recovery       `recovery-kit create` and `recovery-kit restore`
 backup         `backup create`, `verify` and `restore`, and the schedule
+cluster_key    the `cluster-key` commands
 doctor         offline check and repair of a stopped node
 update         `update`
 schema         `admin-api-schema`

@@ -21,6 +21,7 @@ from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.block.markers import DataDirectory, KnownDirectory, decode_remembered
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import entry_key, resync_rows
@@ -41,6 +42,8 @@ from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.store.keyring.key_file import load_cluster_keys
+from garage_lite.core.store.keyring.records import stored_records
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
@@ -48,6 +51,7 @@ from garage_lite.system import SystemClock, SystemEntropy
 
 _REPAIR_ROWS_MAX: Final = 200_000
 """Maximum number of rows that one repair writes. They are all held in memory."""
+_CLUSTER_KEY: Final = "cluster key"
 
 
 @dataclass
@@ -62,6 +66,8 @@ class OfflineNode:
     verify: bool = False
     """Whether to read and verify every block."""
     progress: Callable[[str], None] = lambda text: None
+    key_paths: Sequence[str] | None = None
+    """The cluster key files, or None if the configuration is not known."""
 
 
 @dataclass
@@ -137,6 +143,31 @@ def _check_key(
     return key.node if key is not None and is_single else None
 
 
+def _check_cluster_keys(
+    offline_node: OfflineNode, found: ExaminedStore, findings: Findings, has_other_copies: bool
+) -> None:
+    """Check that the key file is intact and has every key that objects were encrypted with."""
+    files, default = offline_node.files, f"{offline_node.metadata_dir}/{CLUSTER_KEYS_NAME}"
+    paths = offline_node.key_paths or [default]
+    keys, problem = load_cluster_keys(files, paths)
+    if problem:
+        findings.damage(_CLUSTER_KEY, paths[0], problem)
+    elif paths[0] != default and files.exists(paths[0]) and files.file_mode(paths[0]) & 0o077:
+        findings.damage("secret", paths[0], "others may read it: chmod 600")
+    try:
+        missing = [each.id for each in stored_records(found) if each.used and each.id not in keys]
+    except StorageFailed:  # `check_rows` reports it
+        return
+    for key_id in missing:
+        text = f"key {key_id} is missing, and encrypted objects can't be read without it"
+        if offline_node.key_paths is None:
+            findings.note(_CLUSTER_KEY, default, f"{text}; the configuration may name another file")
+        elif has_other_copies:
+            findings.note(_CLUSTER_KEY, paths[0], f"{text}; the node will ask the others for it")
+        else:
+            findings.damage(_CLUSTER_KEY, paths[0], text)
+
+
 def _check_modes(offline_node: OfflineNode, findings: Findings) -> None:
     directory = offline_node.metadata_dir
     for name in offline_node.files.names(directory):
@@ -170,6 +201,7 @@ def _check_contents(
     offline_node.progress("Checking the rows")
     owns = _ownership(found, findings)
     result.has_other_copies = _has_other_copies(found)
+    _check_cluster_keys(offline_node, found, findings, result.has_other_copies)
 
     def place_of_block(block: BlockHash) -> BlockPresence:
         if not owns(block):
@@ -292,7 +324,7 @@ _SHOWN_MAX: Final = 100
 _NICENESS: Final = 10
 _MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node state", "clock"})
 """The checks whose findings `--repair` does not fix."""
-_SHOWN_NOTES: Final = _MANUAL_CHECKS | {HEADER_CHECK}
+_SHOWN_NOTES: Final = _MANUAL_CHECKS | {HEADER_CHECK, _CLUSTER_KEY}
 _LOSSLESS_CHECKS: Final = frozenset({"counter", INDEX_CHECK})
 """The checks whose findings `--repair` fixes completely."""
 
@@ -324,6 +356,7 @@ def doctor(context: Context) -> int:
 
 def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
     metadata_dir, data_dirs = context.values["metadata_dir"], context.values["data_dir"]
+    key_paths = None
     if metadata_dir is not None and data_dirs:
         several = len(data_dirs) > 1
         directories = [DataDirectory(path, 1 if several else None) for path in data_dirs]
@@ -332,6 +365,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
     else:
         config = context.config
         metadata_dir, directories = config.metadata_dir, list(config.data_dir)
+        key_paths = config.cluster_key_paths
     return OfflineNode(
         LocalFiles(),
         SystemClock(),
@@ -340,6 +374,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
         directories,
         verify=context.values["blocks"],
         progress=line.show,
+        key_paths=key_paths,
     )
 
 
@@ -373,6 +408,12 @@ def _advice(result: DoctorResult, repaired: bool) -> str:
     damaged = {check for check, kind in result.findings.counts if kind == Severity.DAMAGE.value}
     manual = ", ".join(sorted(damaged & _MANUAL_CHECKS))
     sentences = ["Repaired what can be repaired." if repaired else "Not sound."]
+    if _CLUSTER_KEY in damaged:
+        damaged.remove(_CLUSTER_KEY)
+        sentences.append(
+            "--repair cannot restore a cluster key: put its file back, or start the node and run"
+            " `garage-lite cluster-key import`."
+        )
     if manual:
         sentences.append(f"--repair cannot fix these, so fix them before you start: {manual}.")
     if damaged <= _MANUAL_CHECKS:

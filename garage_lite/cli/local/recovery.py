@@ -36,6 +36,9 @@ async def create(context: Context, api: Api) -> None:
     print(f"\n    {made['phrase']}\n")
     print("Write them down; they are kept nowhere. Keep them and the file in different places.")
     print(f"\n{made.get('scope', 'The kit is not a backup of your files.')}")
+    if made.get("clusterKeyIds"):
+        print("It also holds the cluster key, without which encrypted objects cannot be read.")
+        await api.call("MarkClusterKeysSaved", {"ids": made["clusterKeyIds"]})
 
 
 def _write(name: str, text: str) -> Path:
@@ -44,6 +47,8 @@ def _write(name: str, text: str) -> Path:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with open(descriptor, "w", encoding="utf-8") as file:
             file.write(text)
+            file.flush()
+            os.fsync(descriptor)
     except OSError as error:
         raise CommandFailed(f"Can't write {path}: {error.strerror}") from error
     return path
@@ -58,12 +63,7 @@ def restore(context: Context) -> None:
             text = file.read(KIT_CHARS_MAX + 1)
     except (OSError, UnicodeDecodeError) as error:
         raise CommandFailed(f"Can't read {path}: {error}") from error
-    phrase = context.environ.get(PHRASE_VARIABLE)
-    if phrase is None:
-        if not sys.stdin.isatty():
-            raise CommandFailed(f"Set {PHRASE_VARIABLE} to the kit's six words.")
-        phrase = getpass.getpass("The six words: ")
-    kit = unseal(text, phrase)
+    kit = unseal(text, read_phrase(context))
     config = context.config
     with locked(config.metadata_dir):
         restored = restore_node(config, kit, LocalFiles())
@@ -75,6 +75,15 @@ def restore(context: Context) -> None:
         print(f"It keeps the blocks in {directory}.")
     print("Start it now. It gets its metadata and any missing blocks from the other nodes.")
     print("`garage-lite troubles` shows when it has caught up.")
+
+
+def read_phrase(context: Context) -> str:
+    phrase = context.environ.get(PHRASE_VARIABLE)
+    if phrase is not None:
+        return phrase
+    if not sys.stdin.isatty():
+        raise CommandFailed(f"Set {PHRASE_VARIABLE} to the kit's six words.")
+    return getpass.getpass("The six words: ")
 
 
 def _print_no_data(config: Config, adopted: Sequence[str]) -> None:

@@ -51,6 +51,9 @@ class ConditionKind(Enum):
     BACKUP_OVERDUE = "backup_overdue"
     NOTIFICATIONS_LATE = "notifications_late"
     NOTIFICATIONS_DROPPED = "notifications_dropped"
+    CLUSTER_KEY_UNSAVED = "cluster_key_unsaved"
+    CLUSTER_KEY_MISSING = "cluster_key_missing"
+    CLUSTER_KEY_FILE = "cluster_key_file"
 
 
 MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED, ConditionKind.NOTIFICATIONS_DROPPED})
@@ -156,6 +159,11 @@ class Observations:
     """Each target that has queued events, and the age of its oldest one in seconds."""
     dropped_notifications: int = 0
     """Total over the lifetime of this node."""
+    unsaved_keys: tuple[str, ...] = ()
+    """The cluster keys in use that exist only on this node."""
+    missing_keys: tuple[str, ...] = ()
+    """The cluster keys in use that this node lacks."""
+    key_file_error: str | None = None
     blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
     layout_version: int = 0
@@ -184,7 +192,7 @@ def conditions(
     `open_keys` are the keys of the conditions that are already active; these clear with hysteresis.
     `to_show` includes the conditions that only the reporter records.
     """
-    found = [*_local_conditions(observed, open_keys)]
+    found = [*_local_conditions(observed, open_keys), *_key_conditions(observed)]
     if to_show or observed.is_reporter:
         found += _peer_conditions(observed, open_keys)
     return found
@@ -269,6 +277,19 @@ def _notification_conditions(
     if observed.dropped_notifications:
         counted = {**name, "count": observed.dropped_notifications}
         yield HealthCondition(ConditionKind.NOTIFICATIONS_DROPPED, observed.me, counted)
+
+
+def _key_conditions(observed: Observations) -> Iterator[HealthCondition]:
+    me = observed.me
+    name = {"name": observed.name_of(me)}
+    if observed.unsaved_keys:
+        yield HealthCondition(ConditionKind.CLUSTER_KEY_UNSAVED, me, name)
+    if observed.missing_keys:
+        detail = {**name, "id": observed.missing_keys[-1]}
+        yield HealthCondition(ConditionKind.CLUSTER_KEY_MISSING, me, detail)
+    if observed.key_file_error is not None:
+        detail = {**name, "reason": observed.key_file_error}
+        yield HealthCondition(ConditionKind.CLUSTER_KEY_FILE, me, detail)
 
 
 def _inode_conditions(

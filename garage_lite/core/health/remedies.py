@@ -152,6 +152,12 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("expire_old")
         case ConditionKind.NOTIFICATIONS_LATE | ConditionKind.NOTIFICATIONS_DROPPED:
             yield RemedyAction("check_target")
+        case ConditionKind.CLUSTER_KEY_UNSAVED:
+            yield RemedyAction("save_cluster_key")
+        case ConditionKind.CLUSTER_KEY_MISSING:
+            yield RemedyAction("import_cluster_key")
+        case ConditionKind.CLUSTER_KEY_FILE:
+            yield RemedyAction("repair_key_file")
         case ConditionKind.CLOCK_WRONG:
             yield RemedyAction("set_clock")
 

@@ -34,7 +34,14 @@ from garage_lite.web.admin.handlers import (
     workers,
 )
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
-from garage_lite.web.admin.health import alerts, events, network, recovery_kits, reports
+from garage_lite.web.admin.health import (
+    alerts,
+    cluster_keys,
+    events,
+    network,
+    recovery_kits,
+    reports,
+)
 from garage_lite.web.admin.health import network as health_network
 from garage_lite.web.admin.notifications import rules as notification_rules
 from garage_lite.web.admin.notifications import targets as notification_targets
@@ -130,6 +137,11 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetRouterPort": _post(health_network.set_router_port),
     "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),
     "ListRecoveryKits": AdminOperation(recovery_kits.get_kits),
+    "ListClusterKeys": AdminOperation(cluster_keys.list_keys),
+    "RotateClusterKey": _post(cluster_keys.rotate, body=BodyForm.NONE),
+    "ImportClusterKeys": _post(cluster_keys.import_keys),
+    "MarkClusterKeysSaved": _post(cluster_keys.mark_saved),
+    "GiveUpClusterKey": _post(cluster_keys.give_up),
     "GetBackupStatus": AdminOperation(backups.get_status),
     "SetBackupSchedule": _post(backups.set_schedule),
     "StartBackup": _post(backups.start, body=BodyForm.NONE),

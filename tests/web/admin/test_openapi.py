@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -168,6 +170,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
     without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
+    without_door |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
     # see test_bucket_restore.py
     without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
@@ -190,6 +193,11 @@ async def _cluster(answers: Answers) -> None:
     await answers.here("GetNodeHealth")
     await answers.do("GetClusterLayout", {"details": True})
     await answers.do("ListRecoveryKits")
+    rotated = await answers.do("RotateClusterKey")
+    await answers.do("MarkClusterKeysSaved", {"ids": [rotated["keys"][0]["id"]]})
+    key_file = await asyncio.to_thread(Path(rotated["file"]).read_text)
+    await answers.do("ImportClusterKeys", {"keyFile": key_file})
+    await answers.do("ListClusterKeys")
     letter = {"host": "mail.example.org", "sender": "a@example.org", "to": ["b@example.org"]}
     await answers.do("UpdateAlertSettings", {"mail": letter, "webhook": {"url": "http://[::1]:1"}})
     await answers.do("GetAlertSettings")

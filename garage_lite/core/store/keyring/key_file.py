@@ -1,4 +1,4 @@
-"""The file in which a node keeps its cluster keys. Every function blocks.
+"""The file in which a node keeps its cluster keys. Functions that take `files` block.
 
     garage-lite cluster keys 1
     <key id, 16 hex digits> <key, 64 hex digits>       one line for each key
@@ -11,7 +11,7 @@ key, but its intact lines are used.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
@@ -41,6 +41,16 @@ def read_key_file(files: Files, path: str) -> KeyFile:
         return KeyFile(ClusterKeys(), f"The cluster key file {path} can't be read: {_why(error)}.")
     if content is None:
         return KeyFile(ClusterKeys())
+    return decode_key_file(content, path)
+
+
+def encode_key_file(keys: ClusterKeys) -> bytes:
+    lines = [_TITLE, *(f"{id_of(secret)} {secret.hex()}".encode() for secret in keys.secrets())]
+    return b"\n".join([*lines, b""])
+
+
+def decode_key_file(content: bytes, path: str) -> KeyFile:
+    """Return the intact keys of a file's content. `path` only names it in the problem."""
     lines = [line.strip() for line in content.splitlines() if line.strip()]
     secrets = [secret for secret in map(_parse_line, lines) if secret is not None]
     if lines[:1] == [_TITLE] and len(secrets) == len(lines) - 1 and len(content) <= _FILE_BYTES_MAX:
@@ -64,11 +74,10 @@ def add_to_key_file(files: Files, path: str, secrets: Iterable[bytes]) -> None:
         raise ClusterKeyUnavailable(
             f"The cluster key file {path} can't hold more than {CLUSTER_KEYS_HELD_MAX} keys."
         )
-    lines = [_TITLE, *(f"{id_of(secret)} {secret.hex()}".encode() for secret in keys.secrets())]
     directory, _, name = path.rpartition("/")
     try:
         make_directory_durably(files, directory or "/")
-        replace_whole(files, directory or "/", name, b"\n".join([*lines, b""]))
+        replace_whole(files, directory or "/", name, encode_key_file(keys))
     except OSError as error:
         raise ClusterKeyUnavailable(
             f"The cluster key file {path} can't be written: {_why(error)}."
@@ -81,6 +90,34 @@ def load_cluster_keys(files: Files, paths: Iterable[str]) -> KeyFile:
     found = [read_key_file(files, path) for path in paths]
     keys = ClusterKeys(secret for each in found for secret in each.keys.secrets())
     return KeyFile(keys, next((each.problem for each in found if each.problem), ""))
+
+
+def merge_key_files(
+    files: Files, paths: Sequence[str], secrets: list[bytes]
+) -> tuple[KeyFile, frozenset[str]]:
+    """Add `secrets` and the keys of the other files to the first file, and remove the others.
+
+    Returns the keys that were in the files, and the ids that are durable in the first one.
+    """
+    path, *others = paths
+    found = load_cluster_keys(files, paths)
+    try:
+        add_to_key_file(files, path, [*found.keys.secrets(), *secrets])
+        for other in others:
+            if not found.problem and files.exists(other):
+                files.remove(other)
+    except ClusterKeyUnavailable as error:
+        found = found._replace(problem=error.message)
+    except OSError as error:
+        found = found._replace(problem=f"An old cluster key file can't be removed: {error}.")
+    return found, read_key_file(files, path).keys.ids()
+
+
+def shares_file_system(files: Files, path: str, directories: Iterable[str]) -> bool:
+    """Return whether `path` is, or will be, on the file system of a directory. Raises OSError."""
+    while not files.exists(path):
+        path = path.rpartition("/")[0] or "/"
+    return files.device(path) in {files.device(each) for each in directories if files.exists(each)}
 
 
 def _parse_line(line: bytes) -> bytes | None:

@@ -83,7 +83,7 @@ class ClusterKeys:
         if key_id not in self._secrets:
             raise ClusterKeyUnavailable(
                 f"The object is encrypted with cluster key {key_id}, which this node does not have."
-                " Start a node that has it, or restore it from a recovery kit or a backup."
+                " Start a node that has it, or run `garage-lite cluster-key import`."
             )
         header, rest = wrapped[:_HEADER_BYTES], wrapped[_HEADER_BYTES:]
         try:

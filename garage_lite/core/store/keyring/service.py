@@ -19,7 +19,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -29,6 +29,7 @@ from garage_lite.core.errors import (
     InvalidArgument,
     NotAllowedHere,
     QuorumNotReached,
+    Unavailable,
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import CLUSTER_KEYS_HELD_MAX, CLUSTER_KEYS_MAX
@@ -36,10 +37,8 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.keyring.key_file import (
-    KeyFile,
-    add_to_key_file,
-    load_cluster_keys,
-    read_key_file,
+    merge_key_files,
+    shares_file_system,
 )
 from garage_lite.core.store.keyring.keys import (
     KEY_BYTES,
@@ -59,6 +58,26 @@ log = logging.getLogger("garage_lite.core.store.keyring")
 ENDPOINT: Final = "keyring/exchange"
 ROUND_SECONDS: Final = 60.0
 CALL_SECONDS: Final = 5.0
+
+
+class KeyStatus(NamedTuple):
+    record: KeyRecord
+    is_here: bool
+    """Whether this node can use the key."""
+    holders: list[NodeId]
+    """This node and those of the layout, as far as they are known to have the key in their file."""
+    unheard: list[NodeId]
+    """The nodes of the layout that have not named their keys since this node started."""
+
+    @property
+    def is_missing(self) -> bool:
+        return self.record.used and not self.is_here
+
+    @property
+    def is_only_copy(self) -> bool:
+        """Whether objects depend on a key that exists only on this node."""
+        is_alone = len(self.holders) + len(self.unheard) <= 1
+        return self.record.used and not self.record.saved and self.is_here and is_alone
 
 
 class Keyring:
@@ -104,6 +123,10 @@ class Keyring:
     def path(self) -> str:
         return self._paths[0]
 
+    async def shares_file_system_with(self, directories: Sequence[str]) -> bool:
+        """Return whether the key file is on the file system of one of them. Raises OSError."""
+        return await asyncio.to_thread(shares_file_system, self._files, self.path, directories)
+
     def start(self) -> None:
         self._task = asyncio.create_task(self._run())
 
@@ -117,16 +140,11 @@ class Keyring:
         ClusterKeyUnavailable.
         """
         self._features.require_storable(Feature.ENCRYPTION)
-        if not self.records():
-            async with self._create_lock:
-                if not self.records():
-                    await self._create()
-        key_id = self.records()[-1].id
-        if not await self._find(key_id):
-            raise ClusterKeyUnavailable(
-                f"This node does not have the current cluster key, {key_id}. Start a node that has"
-                " it, or restore it from a recovery kit or a backup."
-            )
+        records = self.records()
+        if records and records[-1].used and await self._find(records[-1].id):
+            key_id = records[-1].id
+        else:
+            key_id = await self._prepare_first_use()
         return self._keys.wrap(key_id, object_key, self._entropy.token(NONCE_BYTES))
 
     async def unwrap(self, wrapped: bytes) -> bytes:
@@ -145,41 +163,103 @@ class Keyring:
             return await self._create()
 
     def records(self) -> list[KeyRecord]:
-        """Return the keys that were ever in use. The last one is the current key."""
+        """Return the recorded keys. The last one is the current key."""
         return key_records(self._settings.with_prefix(PREFIX))
 
-    def has(self, key_id: str) -> bool:
-        return key_id in self._keys
+    async def status(self) -> list[KeyStatus]:
+        """Check the key file, and return the state of each recorded key. No peer is asked."""
+        if self.records() or self.problem:
+            await self._store(())
+        level = Feature.ENCRYPTION.level
+        unheard = [
+            node
+            for node in self._layout.history.nodes()
+            if node not in self._durable and self._features.level_of(node) >= level
+        ]
+        return [
+            KeyStatus(record, record.id in self._keys, self._holders(record.id), unheard)
+            for record in self.records()
+        ]
 
-    def holders(self, key_id: str) -> list[NodeId]:
-        """Return this node and those of the layout, as far as they are known to store the key."""
-        nodes = {self._cluster.node, *self._layout.history.nodes()}
-        return sorted(node for node in nodes if key_id in self._durable.get(node, ()))
+    async def keys_for_kit(self) -> list[bytes]:
+        """Return the recorded keys that this node has or can get.
 
-    async def recorded_keys(self) -> list[bytes]:
-        """Return the recorded keys that this node has or can get, for a kit or a backup."""
-        for record in self.records():
-            if not await self._find(record.id):
-                break  # That search asked for all of them.
+        The first key is created now if it can be, so that the kit also covers later objects.
+        """
+        if self._features.may_store(Feature.ENCRYPTION):
+            try:
+                async with self._create_lock:
+                    await self._current()
+            except Unavailable as error:
+                log.warning("The recovery kit lacks a current cluster key: %s", error.message)
+        await self.synchronize()
         return self._keys.secrets(record.id for record in self.records())
 
-    async def add(self, secrets: Iterable[bytes]) -> None:
-        """Store restored keys and offer them to the peers. Raises ClusterKeyUnavailable."""
-        await self._store(secrets)
-        self._wake.set()
-        if self.problem:
-            raise ClusterKeyUnavailable(self.problem)
+    async def restore(self, secrets: Iterable[bytes]) -> list[str]:
+        """Store those of the keys that are recorded, send them to the peers, and return their ids.
+
+        Raises InvalidArgument if none is recorded, or ClusterKeyUnavailable.
+        """
+        own = ClusterKeys(secrets).secrets(record.id for record in self.records())
+        if not own:
+            raise InvalidArgument("It holds none of this cluster's keys. Nothing was changed.")
+        await self._store_durably(own)
+        await self.synchronize()
+        return [id_of(secret) for secret in own]
 
     async def mark_saved(self, ids: Collection[str]) -> None:
         """Record that these keys are in a saved kit or a backup. Raises QuorumNotReached."""
         for record in self.records():
             if record.id in ids and not record.saved:
-                await self._settings.set(PREFIX + record.id, record._replace(saved=True).document())
+                await self._change(record, saved=True)
+
+    async def give_up(self, key_id: str) -> None:
+        """Stop reporting a lost key. If it is the current one, the next upload creates a new one.
+
+        Raises InvalidArgument, NotAllowedHere if the key may not be lost, or QuorumNotReached.
+        """
+        record = next((each for each in self.records() if each.id == key_id), None)
+        if record is None:
+            raise InvalidArgument(f"There is no cluster key {key_id[:100]!r}.")
+        if await self._find(key_id):
+            raise NotAllowedHere(f"Cluster key {key_id} is not lost.")
+        if not all(map(self._cluster.is_up, self._layout.history.nodes())):
+            raise NotAllowedHere(f"A node that is offline may have cluster key {key_id}.")
+        await self._change(record, used=False)
 
     async def synchronize(self) -> None:
         """Check the key file, and exchange the recorded keys with every connected peer."""
         await self._store(())
         await self._exchange_with_all({record.id for record in self.records()})
+
+    def _holders(self, key_id: str) -> list[NodeId]:
+        nodes = {self._cluster.node, *self._layout.history.nodes()}
+        return sorted(node for node in nodes if key_id in self._durable.get(node, ()))
+
+    async def _change(self, record: KeyRecord, **flags: bool) -> None:
+        await self._settings.change(PREFIX + record.id, lambda before: before | flags)
+
+    async def _prepare_first_use(self) -> str:
+        """Return the id of the current key, once it is on a quorum and recorded as used."""
+        async with self._create_lock:
+            record = await self._current()
+            if not record.used:
+                # A key that was made for a kit may be older than the layout.
+                await self._replicate(self._keys.secrets([record.id])[0])
+                await self._change(record, used=True)
+            return record.id
+
+    async def _current(self) -> KeyRecord:
+        """Return the current key, which is then in memory. The caller holds `_create_lock`."""
+        records = self.records()
+        if records and await self._find(records[-1].id):
+            return records[-1]
+        if records and records[-1].used:
+            raise ClusterKeyUnavailable(
+                f"This node does not have the current cluster key, {records[-1].id}. Start a node"
+                " that has it, or run `garage-lite cluster-key import`."
+            )
+        return await self._create()
 
     async def _create(self) -> KeyRecord:
         records = self.records()
@@ -189,21 +269,31 @@ class Keyring:
         if secret is None or id_of(secret) in {record.id for record in records}:
             secret = self._unrecorded = self._entropy.token(KEY_BYTES)
         key_id = id_of(secret)
-        await self.add([secret])
-        await self._exchange_with_all({key_id})
-        for replicas in self._layout.lookup.catalog_write_sets():
-            stored = len(set(replicas.nodes).intersection(self.holders(key_id)))
-            if stored < replicas.needed:
-                raise QuorumNotReached(
-                    f"A new cluster key must be stored on {replicas.needed} nodes before it is"
-                    f" used, but only {stored} stored it."
-                )
+        await self._replicate(secret)
         generation = max((record.generation for record in self.records()), default=0) + 1
         record = KeyRecord(generation, key_id, self._clock.now_us() // 1000)
         await self._settings.set(PREFIX + key_id, record.document())
         self._wake.set()
         log.info("Created cluster key %s in %s.", key_id, self.path)
         return record
+
+    async def _replicate(self, secret: bytes) -> None:
+        """Make a key durable here and on a write quorum."""
+        key_id = id_of(secret)
+        await self._store_durably([secret])
+        await self._exchange_with_all({key_id})
+        for replicas in self._layout.lookup.catalog_write_sets():
+            stored = len(set(replicas.nodes).intersection(self._holders(key_id)))
+            if stored < replicas.needed:
+                raise QuorumNotReached(
+                    f"A new cluster key must be stored on {replicas.needed} nodes before it is"
+                    f" used, but only {stored} stored it."
+                )
+
+    async def _store_durably(self, secrets: list[bytes]) -> None:
+        await self._store(secrets)
+        if not self._durable[self._cluster.node].issuperset(map(id_of, secrets)):
+            raise ClusterKeyUnavailable(self.problem)
 
     async def _find(self, key_id: str) -> bool:
         """Return whether the key is in memory, after looking in the file and asking the peers."""
@@ -227,7 +317,9 @@ class Keyring:
     async def _store_locked(self, secrets: list[bytes]) -> None:
         async with self._file_lock:
             known = [*self._keys.secrets(), *secrets]
-            found, durable = await asyncio.to_thread(_merge_files, self._files, self._paths, known)
+            found, durable = await asyncio.to_thread(
+                merge_key_files, self._files, self._paths, known
+            )
             self._keys.add(found.keys.secrets())
             if len(self._keys.ids()) < CLUSTER_KEYS_HELD_MAX:
                 self._keys.add(secrets)
@@ -277,27 +369,6 @@ class Keyring:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ROUND_SECONDS):
                     await self._wake.wait()
-
-
-def _merge_files(
-    files: Files, paths: Sequence[str], secrets: list[bytes]
-) -> tuple[KeyFile, frozenset[str]]:
-    """Add `secrets` and the keys of the other files to the first file, and remove the others.
-
-    Returns the keys that were in the files, and the ids that are durable in the first one.
-    """
-    path, *others = paths
-    found = load_cluster_keys(files, paths)
-    try:
-        add_to_key_file(files, path, [*found.keys.secrets(), *secrets])
-        for other in others:
-            if not found.problem and files.exists(other):
-                files.remove(other)
-    except ClusterKeyUnavailable as error:
-        found = found._replace(problem=error.message)
-    except OSError as error:
-        found = found._replace(problem=f"An old cluster key file can't be removed: {error}.")
-    return found, read_key_file(files, path).keys.ids()
 
 
 def _parse_message(payload: Any) -> tuple[list[str], list[bytes]]:

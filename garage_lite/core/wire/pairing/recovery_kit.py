@@ -1,7 +1,7 @@
 """The recovery kit: a node's identity in one small file, encrypted with a six-word phrase.
 
 With the kit, a node whose metadata disk has failed returns under the same id and gets its rows back
-from its peers. The kit contains no object data and no object names.
+from its peers. The kit also has the cluster keys. It contains no object data and no object names.
 
     human-readable title lines, then
     GLK1, then in base64, over several lines:
@@ -68,6 +68,8 @@ class RecoveryKit:
     """The text of garage.toml, or "" if there is none."""
     copies: int = 0
     """The number of copies of the data, or 0 in a kit of a release that did not record it."""
+    cluster_keys: list[bytes] = field(default_factory=list, repr=False)
+    """The cluster keys of SSE-S3, of 32 bytes each."""
 
 
 _TYPES: Final[dict[str, type]] = {
@@ -115,8 +117,10 @@ def unseal(text: str, phrase: str) -> RecoveryKit:
         raise InvalidArgument("The recovery kit can't be read.") from error
     if any(type(known[name]) is not kind for name, kind in _TYPES.items()):
         raise InvalidArgument("The recovery kit can't be read.")
-    copies = found.get("copies")
-    return RecoveryKit(**known, copies=copies if isinstance(copies, int) else 0)
+    copies, keys = found.get("copies"), found.get("cluster_keys", [])
+    if type(keys) is not list or any(type(key) is not bytes or len(key) != 32 for key in keys):
+        raise InvalidArgument("The recovery kit can't be read.")
+    return RecoveryKit(**known, copies=copies if isinstance(copies, int) else 0, cluster_keys=keys)
 
 
 def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:

@@ -11,5 +11,6 @@ recovery. The rules that decide what counts as a problem are in core/health.
     webhook         alert channels, and delivery to a webhook
     mail            delivery by email
     recovery_kits   creation and status of recovery kits
+    cluster_keys    status, rotation and import of the cluster keys
     network         reachability test and router port mapping
 """

@@ -43,10 +43,11 @@ DISK_MISSING: Final = "its disk is not there"
 async def observe(context: AdminContext) -> Observations:
     """Collect the node's current state.
 
-    Only the disks are queried in a thread, because they may hang. All other state belongs to the
-    event loop.
+    Only the disks and the key file are read in a thread, because they may hang. All other state
+    belongs to the event loop.
     """
     disks = await asyncio.to_thread(_disks, context)
+    keys = await context.storage.keyring.status()
     # Read this first: a check that finishes later may queue blocks that the count does not see.
     is_checking = context.background.is_checking()
     try:
@@ -97,6 +98,9 @@ async def observe(context: AdminContext) -> Observations:
         overdue_backup=backups.overdue_folder(context.now_ms()),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,
+        unsaved_keys=tuple(key.record.id for key in keys if key.is_only_copy),
+        missing_keys=tuple(key.record.id for key in keys if key.is_missing),
+        key_file_error=context.storage.keyring.problem or None,
         blocking_nodes=tuple(sorted(_obstacles(context))),
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),

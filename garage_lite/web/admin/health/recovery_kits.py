@@ -11,6 +11,7 @@ import textwrap
 from typing import Any, Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.store.keyring.keys import id_of
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX, RecoveryKit, seal
 from garage_lite.core.wire.pairing.wordlist import new_phrase
 from garage_lite.web.admin.handlers.peers import cluster_name
@@ -30,7 +31,8 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     if context.mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
-    kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text))
+    keys = await context.storage.keyring.keys_for_kit()
+    kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text), keys)
     random = context.storage.entropy.token
     phrase = new_phrase(random)
     name = display_name(context, context.facts.node) or context.facts.node.hex()[:16]
@@ -52,6 +54,7 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
         "kit": text,
         "phrase": phrase,
         "scope": _scope(kit),
+        "clusterKeyIds": [id_of(key) for key in keys],
     }
 
 
@@ -63,10 +66,12 @@ def _scope(kit: RecoveryKit) -> str:
 
 async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
     """Report for each node in the layout whether its last kit was created under the current layout
-    version."""
+    version. No kit is current while a cluster key that is in use has not been saved."""
     fields.end()
     made = context.catalog.setting(KITS) or {}
     version = context.layout.history.current.number
+    records = context.storage.keyring.records()
+    lacks_key = any(record.used and not record.saved for record in records)
     shown = []
     for node in sorted({*context.layout.history.current.roles, context.facts.node}):
         at, made_s = made.get(node.hex()) or (None, None)
@@ -75,13 +80,13 @@ async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
                 "node": node.hex(),
                 "name": display_name(context, node),
                 "madeAt": None if made_s is None else format_date(1000 * made_s),
-                "isCurrent": at == version,
+                "isCurrent": at == version and not lacks_key,
             }
         )
     return shown
 
 
-def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
+def _kit(context: AdminContext, mesh: Mesh, config: str, keys: list[bytes]) -> RecoveryKit:
     current = context.layout.history.current
     peers = [f"{peer.node.hex()}@{peer.address}" for peer in mesh.peers() if peer.address]
     return RecoveryKit(
@@ -100,6 +105,7 @@ def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
         data_dirs=[directory.path for directory in context.blocks.files.directories],
         config=config[:CONFIG_CHARS_MAX],
         copies=min(current.copies, current.data_copies) if current.ready else 1,
+        cluster_keys=keys,
     )
 
 

@@ -32,6 +32,7 @@ button.addEventListener("click", async () => {
     save(made.fileName, made.kit);
     const words = document.createElement("pre");
     words.textContent = made.phrase;
+    if (made.clusterKeyIds.length) await change("MarkClusterKeysSaved", { ids: made.clusterKeyIds });
     showNotice(t("done.words"), "good").after(words);
   } catch (error) {
     showNotice(t("done.kit_failed", { why: errorText(error) }), "bad");

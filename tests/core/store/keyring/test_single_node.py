@@ -24,7 +24,7 @@ async def test_concurrent_first_uses_create_one_key_which_only_its_file_holds(tm
         assert not (tmp_path / "cluster_keys").exists()
         wrapped = await asyncio.gather(*(keyring.wrap(OBJECT_KEY) for _ in range(5)))
         (record,) = keyring.records()
-        (secret,) = await keyring.recorded_keys()
+        (secret,) = await keyring.keys_for_kit()
     assert {wrapping_id(each) for each in wrapped} == {record.id}
     assert len(set(wrapped)) == 5
     assert (tmp_path / "cluster_keys").stat().st_mode & 0o777 == 0o600

@@ -34,6 +34,9 @@ FOR_THREADS: Final = {
     "health.conditions",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",
+    "disk.fs.atomic",
+    "store.keyring.key_file",
+    "store.keyring.keys",
 }
 
 

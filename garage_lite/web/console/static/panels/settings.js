@@ -11,6 +11,7 @@ import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
 import { Backup } from "./settings/backup.js";
 import { Bandwidth } from "./settings/bandwidth.js";
+import { ClusterKey } from "./settings/cluster-key.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
 import { NewBuckets } from "./settings/new-buckets.js";
@@ -21,7 +22,7 @@ const THEMES = ["", "light", "dark"];
 
 export const Panel = () => html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Kit} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Kit} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

@@ -26,6 +26,12 @@ export function Kit() {
     setMade(kit);
     await result.reload();
   });
+  // The dialog asks the user to check the download, so only its button counts as saving the keys.
+  const confirm = () => withToast(async () => {
+    if (made.clusterKeyIds?.length) await change("MarkClusterKeysSaved", { ids: made.clusterKeyIds });
+    setMade(null);
+    await result.reload();
+  });
   return html`<section class="card stack"><div><h2>${t("kit.title")}</h2><p class="hint">${t("kit.hint")}</p></div>
     ${layout && (layout.durability.copies > 1 ? html`<p class="hint">${t("kit.copies")}</p>`
       : html`<p class="hint">${t("kit.one_copy")} <a href="/manual/backup" target="_blank">${t("kit.backups")}</a></p>`)}
@@ -33,7 +39,7 @@ export function Kit() {
     <div><${AsyncButton} class="button" run=${make}>${t("kit.make")}<//></div>
     ${made && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
       <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} />
-      <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}</section>`;
+      <div class="actions"><button class="button primary" onClick=${confirm}>${t("done")}</button></div><//>`}</section>`;
 }
 
 function save(name, text) {

@@ -1,0 +1,108 @@
+"""The `cluster-key` commands, which list, rotate and restore the keys of SSE-S3."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any
+
+from garage_lite.backup.folder import Folder
+from garage_lite.backup.settings import saved_files
+from garage_lite.cli.local.recovery import read_phrase
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.terminal import printable
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_file
+from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, MARK, unseal
+
+
+async def list_keys(context: Context, api: Api) -> int:
+    """Print the keys. The exit code is 1 if a key is missing or the key file can't be used."""
+    found = await api.call("ListClusterKeys")
+    _print(found)
+    return int(bool(found["fileError"]) or any(key["isMissing"] for key in found["keys"]))
+
+
+async def rotate(context: Context, api: Api) -> None:
+    found = await api.call("RotateClusterKey", named=False)
+    print(f"New objects are encrypted with cluster key {found['keys'][0]['id']}.")
+    print("Existing objects keep their key, which stays on the nodes.")
+    print("Earlier kits and backups lack the new key: run `garage-lite recovery-kit create`.")
+
+
+async def import_keys(context: Context, api: Api) -> None:
+    keys = await asyncio.to_thread(_read_keys, context, context.values["file"])
+    request = {"keyFile": encode_key_file(keys).decode()}
+    found = await api.call("ImportClusterKeys", request, named=False)
+    for key in found["keys"]:
+        if key["id"] in keys:
+            print(f"Imported cluster key {key['id']}.")
+    _print(found)
+
+
+async def give_up(context: Context, api: Api) -> None:
+    if not context.values["yes"]:
+        raise CommandFailed(
+            "Objects that were encrypted with this key stay unreadable, and the next backup"
+            " replaces one that may still hold it. Pass --yes if it is lost for good."
+        )
+    await api.call("GiveUpClusterKey", {"id": context.values["id"]}, named=False)
+    print("The key is no longer reported as missing. Its objects stay unreadable.")
+
+
+def _read_keys(context: Context, path: str) -> ClusterKeys:
+    """Return the keys in a recovery kit, a backup folder or a key file."""
+    if os.path.isdir(path):
+        folder, keys = Folder(LocalFiles(), os.path.abspath(path)), ClusterKeys()
+        with folder.explaining_errors():
+            generations = folder.finished_index().generations
+        for generation in generations:
+            content = saved_files(generation.settings).get(CLUSTER_KEYS_NAME, b"")
+            keys.add(decode_key_file(content, path).keys.secrets())
+    else:
+        try:
+            with open(path, "rb") as file:
+                content = file.read(KIT_CHARS_MAX + 1)
+        except OSError as error:
+            raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
+        text = content.decode(errors="replace")
+        if f"\n{MARK}" in text:
+            keys = ClusterKeys(unseal(text, read_phrase(context)).cluster_keys)
+        else:
+            keys = decode_key_file(content, path).keys
+    if not keys.ids():
+        raise CommandFailed(f"{path} holds no cluster key.")
+    return keys
+
+
+def _print(found: dict[str, Any]) -> None:
+    keys = found["keys"]
+    if keys:
+        rows: list[Row] = [("ID", "Created", "State", "Nodes", "In a kit or backup")]
+        for key in keys:
+            saved = "yes" if key["isSaved"] else "no"
+            created = format_time(key["created"])
+            rows.append((key["id"], created, _state(key), str(len(key["nodes"])), saved))
+        print_table(rows)
+    else:
+        print("There is no cluster key yet. The first encrypted upload or kit creates it.")
+    print(printable(f"Key file of this node: {found['file']}"))
+    if found["fileError"]:
+        print(printable(found["fileError"]))
+    if found["isOnDataDisk"]:
+        print("It is on the same disk as the data, so whoever has that disk can decrypt objects.")
+    if any(key["isOnlyCopy"] for key in keys):
+        print("A key exists only on this node: run `garage-lite recovery-kit create`.")
+    if any(key["isMissing"] for key in keys):
+        print("A key is missing: start a node with it, or run `garage-lite cluster-key import`.")
+
+
+def _state(key: dict[str, Any]) -> str:
+    if key["isMissing"]:
+        return "missing"
+    if key["isCurrent"] and key["nodes"]:
+        return "current"
+    return "older objects" if key["isUsed"] else "unused"

@@ -1,0 +1,42 @@
+// The cluster keys of server-side encryption: their state, rotation, and import from a recovery kit.
+import { change, read, useQuery } from "../../api.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { toast } from "../../parts/toasts.js";
+import { dateTime, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+export function ClusterKey() {
+  const result = useQuery(() => read("ListClusterKeys"), [], 5);
+  const [dialog, setDialog] = useState(null);
+  const close = () => setDialog(null);
+  const rotate = async () => {
+    await change("RotateClusterKey");
+    toast(t("cluster_key.rotated"));
+    await result.reload();
+  };
+  const restore = async ({ kit, phrase }) => {
+    await change("ImportClusterKeys", { kit: await kit.text(), phrase });
+    toast(t("cluster_key.imported"));
+    await result.reload();
+  };
+  return html`<section class="card stack"><div><h2>${t("cluster_key.title")}</h2><p class="hint">${t("cluster_key.hint")}</p></div>
+    <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
+      ${fileError && html`<${Notice} kind="bad">${fileError}<//>`}
+      ${keys.some((key) => key.isMissing) && html`<${Notice} kind="bad">${t("cluster_key.missing")}<//>`}
+      ${keys.some((key) => key.isOnlyCopy) && html`<${Notice} kind="warn">${t("cluster_key.only_copy")}<//>`}
+      ${keys.length === 0 ? html`<p class="soft">${t("cluster_key.none")}</p>` : html`
+        <ul class="names">${keys.map((key) => html`<${Key} key=${key.id} info=${key} />`)}</ul>
+        <p class="hint">${t("cluster_key.file", { file })} ${isOnDataDisk && t("cluster_key.on_data_disk")}</p>
+        <div><button class="button" onClick=${() => setDialog("rotate")}>${t("cluster_key.rotate")}</button></div>`}
+      ${keys.some((key) => key.isMissing) && html`<div><button class="button primary" onClick=${() => setDialog("import")}>${t("cluster_key.import")}</button></div>`}`}<//>
+    ${dialog === "rotate" && html`<${FormDialog} title=${t("cluster_key.rotate")} action=${t("cluster_key.rotate_action")} close=${close} submit=${rotate}>
+      <p>${t("cluster_key.rotate_hint")}</p><//>`}
+    ${dialog === "import" && html`<${FormDialog} title=${t("cluster_key.import")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
+      <${Field} label=${t("kit.title")} name="kit" type="file" accept=".txt,text/plain" required />
+      <${Field} label=${t("kit.phrase")} name="phrase" required autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`}</section>`;
+}
+
+const Key = ({ info }) => html`<li><span><strong class="mono">${info.id}</strong>${" "}
+  ${info.isMissing ? html`<${Tag} kind="bad">${t("cluster_key.tag_missing")}<//>` : info.isCurrent && html`<${Tag} kind="good">${t("cluster_key.tag_current")}<//>`}<br />
+  <span class="soft small-text">${dateTime(info.created)} · ${t("cluster_key.nodes", { n: info.nodes.length })} · ${info.isSaved ? t("cluster_key.saved") : t("cluster_key.unsaved")}</span></span></li>`;

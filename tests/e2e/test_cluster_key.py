@@ -1,0 +1,59 @@
+"""The cluster key of an appliance in the console: its place, its alerts, rotation and import."""
+
+import re
+from contextlib import closing
+
+from playwright.sync_api import expect
+
+from tests.clients.conftest import Site, boto_client
+from tests.e2e.appliance import Appliance
+from tests.e2e.browser import PASSWORD, check_accessible, opened, picture
+from tests.e2e.test_backup import SLOW, log_in, press
+from tests.process import Key
+
+
+def client_of(box):
+    config = ("-c", str(box.config))
+    told = box.command(*config, "key", "create", "app")
+    box.command(*config, "bucket", "allow", "first", "--key", "app", "--read", "--write")
+    key = Key(*(re.search(rf"{name}:\s*(\S+)", told)[1] for name in ("Key ID", "Secret key")))
+    return closing(boto_client(Site(f"http://127.0.0.1:{box.s3_port}", key)))
+
+
+def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_path):
+    box = Appliance(tmp_path)
+    key_file = box.config.parent / "cluster_keys"
+    box.start()
+    try:
+        box.set_up(finish=True)
+        with client_of(box) as s3, opened(browser) as (page, _):
+            s3.put_object(Bucket="first", Key="a", Body=b"secret", ServerSideEncryption="AES256")
+            assert list(tmp_path.rglob("cluster_keys*")) == [key_file]
+            log_in(page, box, PASSWORD)
+            expect(page.get_by_role("heading", name="exists only on home")).to_be_visible(**SLOW)
+            page.goto(f"{box.url}/#/settings")
+            press(page, "Rotate the key")
+            press(page, "Create a new key")
+            expect(page.get_by_text("in no kit or backup")).to_have_count(2, **SLOW)
+            with page.expect_download() as download:
+                press(page, "Download recovery kit")
+            phrase = page.get_by_role("dialog").locator("code").inner_text()
+            press(page, "Done")
+            expect(page.get_by_text("in a kit or backup")).to_have_count(2, **SLOW)
+            page.goto("about:blank")
+
+            box.stop()
+            key_file.unlink()
+            box.start()
+            page.goto(f"{box.url}/#/settings")
+            expect(page.get_by_text("A key is missing on this node")).to_be_visible(**SLOW)
+            check_accessible(page)
+            picture(page, "cluster-key")
+            press(page, "Import from a recovery kit")
+            page.locator("[name=kit]").set_input_files(download.value.path())
+            page.locator("[name=phrase]").fill(phrase)
+            press(page, "Import")
+            expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
+            assert s3.get_object(Bucket="first", Key="a")["Body"].read() == b"secret"
+    finally:
+        box.kill()
