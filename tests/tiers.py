@@ -86,6 +86,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
+        "tests/cli/test_access.py",
         "tests/cli/export/test_disks.py",
         "tests/cli/test_cluster_key.py",
         "tests/cli/export/test_encrypted.py",

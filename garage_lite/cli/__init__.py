@@ -4,6 +4,7 @@
 and node errors become one `Error: ...` line on stderr and exit code 1.
 
     grammar        the table of all commands, arguments and options
+    access_grammar       its entries for access control
     encryption_grammar   its entries for default encryption
     notification_grammar   its entries for event notifications
     completions    shell completion

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.cli.access_grammar import ACCESS
 from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
@@ -98,6 +99,7 @@ BUCKETS: Final = (
         value_option("--max-objects", "N", "A number, or none"),
         run="remote.bucket:set_quotas",
     ),
+    *ACCESS,
     *ENCRYPTION,
     command(
         "bucket cleanup-incomplete-uploads",

@@ -21,6 +21,7 @@ cluster-key list/rotate/import/give-up
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption
+bucket policy/block-public-access/object-acls
 bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env
 admin-token list/info/create/rename/set/delete/delete-expired

@@ -38,6 +38,9 @@ ELSEWHERE = {
         (f"cluster-key {verb}" for verb in ("list", "rotate", "import", "give-up")),
         "test_cluster_key.py",
     ),
+    **dict.fromkeys(
+        ("bucket policy", "bucket block-public-access", "bucket object-acls"), "test_access.py"
+    ),
     "export": "tests/cli/export",
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     "meta compact": "test_cluster_output.py",

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from garage_lite.cli.export.paths import key_text
 from garage_lite.cli.export.source import BucketFacts, Entry
+from garage_lite.core.model.access.settings import access_documents
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
 from garage_lite.core.model.object_lock.retention import lock_of
@@ -142,5 +143,6 @@ def _settings(bucket: Bucket) -> Record:
         "tags": dict(from_document(bucket.tags.value)),
         "policy": None if bucket.policy.value is None else bucket.policy.value["text"],
         "acl": bucket.acl.value,
+        **access_documents(bucket),
         "objectLock": bucket.documents.get(LOCK_DOCUMENT),
     }

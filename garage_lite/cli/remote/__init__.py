@@ -8,6 +8,7 @@ bucket         the `bucket` commands
 bucket_restore `bucket restore` and `bucket restore-status`
 key            the `key` commands
 admin_token    the `admin-token` commands
+access         a bucket's policy, public access block and object ACLs
 blocks         the `block` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`

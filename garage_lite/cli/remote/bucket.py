@@ -43,6 +43,10 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     rows += _quotas(bucket["quotas"])
     if bucket.get("encryption"):
         rows += [("",), ("Default encryption:", f"SSE-S3 ({bucket['encryption']})")]
+    if bucket.get("publicAccessBlock"):
+        rows += [("",), ("Public access block:", ", ".join(bucket["publicAccessBlock"]))]
+    if bucket.get("objectOwnership"):
+        rows += [("",), ("Object ownership:", bucket["objectOwnership"])]
     names = bucket["globalAliases"]
     if names:
         title = "Global alias:" if len(names) == 1 else "Global aliases:"
@@ -105,9 +109,20 @@ def _print_rules(bucket: dict[str, Any]) -> None:
     _print_section("CORS RULES", head, [_cors_row(rule) for rule in bucket.get("corsRules") or []])
     lifecycle = [_lifecycle_row(rule) for rule in bucket.get("lifecycleRules") or []]
     _print_section("LIFECYCLE RULES", ("ID", "Status", "Applies to", "Action"), lifecycle)
+    print_public_access(bucket)
+
+
+def print_public_access(bucket: dict[str, Any]) -> None:
+    """Print what everybody may do, and warn if that includes writing."""
     public = bucket.get("publicAccess") or {}
-    opened: list[Row] = [(what, name) for what in ("read", "list") for name in public.get(what, [])]
+    kinds = ("read", "list", "write")
+    opened: list[Row] = [(what, name) for what in kinds for name in public.get(what, [])]
     _print_section("FOR EVERYBODY", ("May", "Which"), opened)
+    if public.get("write"):
+        print(
+            "\nWarning: the bucket policy allows writes or deletions without an access key."
+            " Review it with `garage-lite bucket policy`."
+        )
 
 
 def _print_section(title: str, head: Row, rows: list[Row]) -> None:

@@ -25,6 +25,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.access.settings import ACL_ATTRIBUTE
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -250,6 +251,7 @@ class RestoreJob:
             then.key,
             headers=source.meta.headers,
             sse_s3=source.meta.encryption is not None,
+            acl=source.attributes.get(ACL_ATTRIBUTE),
             any_size=True,
         )
         copy, _ = await self._services.copies.copy_object(request)

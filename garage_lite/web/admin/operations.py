@@ -33,6 +33,7 @@ from garage_lite.web.admin.handlers import (
     tokens,
     workers,
 )
+from garage_lite.web.admin.handlers.access import settings as access
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
 from garage_lite.web.admin.health import (
     alerts,
@@ -175,6 +176,11 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "UpdateBucket": _post(buckets.update_bucket, ("id",), BodyForm.MEMBER),
     "DeleteBucket": _post(buckets.delete_bucket, ("id",), BodyForm.NONE),
     "CleanupIncompleteUploads": _post(buckets.cleanup_incomplete_uploads),
+    "GetBucketPolicy": AdminOperation(access.get_policy, query=("bucketId",)),
+    "SetBucketPolicy": _post(access.set_policy),
+    "DeleteBucketPolicy": _post(access.delete_policy),
+    "SetBucketPublicAccessBlock": _post(access.set_public_access_block),
+    "SetBucketObjectAcls": _post(access.set_object_acls),
     "SetBucketEncryption": _post(encryption.set_bucket_encryption),
     "GetNewBucketEncryption": AdminOperation(encryption.get_new_bucket_encryption),
     "SetNewBucketEncryption": _post(encryption.set_new_bucket_encryption),
@@ -209,6 +215,7 @@ _CATALOG_OPERATIONS: Final = frozenset(
     for name, one in OPERATIONS.items()
     if one.run.__module__
     in {
+        access.__name__,
         access_keys.__name__,
         buckets.__name__,
         encryption.__name__,

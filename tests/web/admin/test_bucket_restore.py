@@ -205,3 +205,12 @@ async def test_previews_do_not_displace_the_report_of_a_restore(bucket):
         await bucket.restore(bucket.moment(), confirm=False)
     kept = await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
     assert len(kept) == bucket_restore.JOBS_MAX and kept[-1] == job
+
+
+async def test_a_restored_version_keeps_its_acl(bucket):
+    await bucket.put(b"k", b"old")
+    await bucket.lone.objects.set_attribute(bucket.id, b"k", None, "acl", "private")
+    then = bucket.moment()
+    await bucket.put(b"k", b"new")
+    assert counts(await bucket.restore(then)) == (1, 0, 0, 0)
+    assert (await bucket.lone.objects.head(bucket.id, b"k")).attributes.get("acl") == "private"

@@ -270,6 +270,14 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
         await answers.do("SetBucketEncryption", {"bucketId": bucket, "enabled": enabled})
         await answers.do("SetNewBucketEncryption", {"enabled": enabled})
         assert await answers.do("GetNewBucketEncryption") == {"enabled": enabled}
+    everything = {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "arn:aws:s3:::*"}
+    policy = json.dumps({"Statement": everything})
+    await answers.do("SetBucketPolicy", {"bucketId": bucket, "policy": policy})
+    assert await answers.do("GetBucketPolicy", {"bucketId": bucket}) == {"policy": policy}
+    await answers.do("DeleteBucketPolicy", {"bucketId": bucket})
+    for enabled in (True, False):
+        await answers.do("SetBucketPublicAccessBlock", {"bucketId": bucket, "enabled": enabled})
+        await answers.do("SetBucketObjectAcls", {"bucketId": bucket, "enabled": enabled})
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})
     await put(lone, bucket, b"k", bytes(1 << 20))
     await answers.do("InspectObject", {"bucketId": bucket, "key": "k"})

@@ -9,6 +9,7 @@ know how a request arrived.
     backups         the schedule and the state of backups
     workers         background workers and their variables
     durability      what a layout survives, and warnings about its zone names
+    access/         a bucket's policy, public access block and object ACLs
     blocks          resync errors, block references and purging
     objects         inspection of one object
     buckets         buckets, aliases and permissions

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
-from garage_lite.core.model.access.settings import policy_of, public_access
+from garage_lite.core.model.access.settings import access_documents, policy_of, public_access
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.store.buckets import LocalAlias, Setting
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
@@ -234,6 +234,7 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
+    shown |= access_documents(bucket)
     return shown | {
         "keys": _keys_json(context, bucket),
         "objects": counters.objects,

@@ -1,0 +1,76 @@
+"""The commands for a bucket's policy, public access block and object ACLs."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from garage_lite.cli.remote.bucket import print_public_access
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.core.errors import MalformedPolicy
+from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX
+from garage_lite.core.model.access.parser import policy_text
+from garage_lite.core.model.access.settings import Ownership
+
+
+async def policy(context: Context, api: Api) -> None:
+    values = context.values
+    if values["set"] is not None and values["delete"]:
+        raise CommandFailed("--set and --delete cannot be combined")
+    target = {"bucketId": (await api.call("GetBucketInfo", {"search": values["bucket"]}))["id"]}
+    if values["set"] is not None:
+        bucket = await api.call("SetBucketPolicy", target | {"policy": _read(values["set"])})
+        print("The bucket policy is set.")
+        print_public_access(bucket)
+    elif values["delete"]:
+        await api.call("DeleteBucketPolicy", target)
+        print("The bucket has no policy now.")
+    else:
+        text = (await api.call("GetBucketPolicy", target))["policy"]
+        if text is None:
+            raise CommandFailed("The bucket has no policy.")
+        print(_printable(text).rstrip())
+
+
+def _printable(text: str) -> str:
+    """Replace the characters that a terminal would interpret. The JSON keeps its meaning."""
+    return "".join(
+        each if each.isprintable() or each in "\t\n" else json.dumps(each)[1:-1]
+        for each in text.replace("\r", "")
+    )
+
+
+def _read(path: str) -> str:
+    try:
+        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
+            return policy_text(file.read(BUCKET_POLICY_BYTES_MAX + 1))
+    except OSError as error:
+        raise CommandFailed(f"Can't read the policy from {path}: {error.strerror}") from error
+    except MalformedPolicy as error:
+        raise CommandFailed(error.message) from error
+
+
+async def block_public_access(context: Context, api: Api) -> None:
+    bucket = await _switch(context, api, "SetBucketPublicAccessBlock")
+    print(f"Public access block: {', '.join(bucket.get('publicAccessBlock', ())) or 'disabled'}")
+    print_public_access(bucket)
+
+
+async def object_acls(context: Context, api: Api) -> None:
+    bucket = await _switch(context, api, "SetBucketObjectAcls")
+    enabled = bucket.get("objectOwnership") in (Ownership.PREFERRED, Ownership.WRITER)
+    print(f"ACLs on objects: {'enabled' if enabled else 'disabled'}")
+
+
+async def _switch(context: Context, api: Api, operation: str) -> dict[str, Any]:
+    """Apply --enable or --disable, if given, and return the bucket."""
+    values = context.values
+    if values["enable"] and values["disable"]:
+        raise CommandFailed("--enable and --disable cannot be combined")
+    bucket: dict[str, Any] = await api.call("GetBucketInfo", {"search": values["bucket"]})
+    if values["enable"] or values["disable"]:
+        wanted = {"bucketId": bucket["id"], "enabled": bool(values["enable"])}
+        bucket = await api.call(operation, wanted)
+    return bucket

@@ -1,0 +1,4 @@
+"""Operations on access control.
+
+settings  a bucket's policy, public access block and object ACLs
+"""
