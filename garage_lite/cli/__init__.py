@@ -6,6 +6,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
     grammar        the table of all commands, arguments and options
     access_grammar       its entries for access control
     encryption_grammar   its entries for default encryption
+    protection_grammar   its entries for Object Lock and the presets
     notification_grammar   its entries for event notifications
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output

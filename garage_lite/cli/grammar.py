@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.cli.access_grammar import ACCESS
 from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
+from garage_lite.cli.protection_grammar import PROTECTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
 
 _YES: Final = flag("--yes", "Really do it")
@@ -679,6 +680,15 @@ _LAYOUT: Final = (
 
 COMMANDS: Final[Commands] = {
     each.path: each
-    for group in (_NODE_COMMANDS, _LAYOUT, BUCKETS, KEYS, TOKENS, NOTIFICATIONS, _REPAIRS)
+    for group in (
+        _NODE_COMMANDS,
+        _LAYOUT,
+        BUCKETS,
+        PROTECTION,
+        KEYS,
+        TOKENS,
+        NOTIFICATIONS,
+        _REPAIRS,
+    )
     for each in group
 }

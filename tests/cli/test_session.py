@@ -42,6 +42,10 @@ ELSEWHERE = {
         ("bucket policy", "bucket block-public-access", "bucket object-acls"), "test_access.py"
     ),
     "export": "tests/cli/export",
+    **dict.fromkeys(
+        (f"bucket {verb}" for verb in ("object-lock", "vault", "grant-prefix", "remove-preset")),
+        "test_protection.py",
+    ),
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     "meta compact": "test_cluster_output.py",
     "appliance": "tests/e2e, in a browser",

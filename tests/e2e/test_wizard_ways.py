@@ -74,9 +74,19 @@ def test_it_goes_on_after_a_restart_in_another_browser(browser: Browser, box: Ap
         box.start()
         page.goto(box.url)
         see(page, "What will you store first?")
+        vault = page.get_by_role("checkbox", name="against ransomware")
+        expect(vault).to_be_hidden()
         page.get_by_role("radio", name="Backups").check()
+        vault.check()
         page.get_by_role("button", name="Make the bucket").click()
         see(page, "Connect your application")
+        page.get_by_role("button", name="Test it now").click()
+        expect(page.locator(".notice.good")).to_be_visible()
+        (bucket,) = page.evaluate(
+            "async () => (await import('/static/api.js')).read('ListBucketsInfo')"
+        )
+        assert bucket["objectLock"]["defaultRetention"] == {"mode": "GOVERNANCE", "days": 30}
+        assert [key["access"] for key in bucket["presetKeys"]] == ["vault"] and not bucket["keys"]
         expect(page.locator("pre:visible")).to_contain_text(
             f"RESTIC_REPOSITORY=s3:http://garage.local:{box.s3_port}/backups/"
         )

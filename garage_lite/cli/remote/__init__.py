@@ -5,6 +5,7 @@ health         `events`, `troubles` and `node reachable`
 layout         the `layout` commands
 nodes          cluster membership, invitations and the storage limit
 bucket         the `bucket` commands
+protection     the `bucket` commands for Object Lock and the presets
 bucket_restore `bucket restore` and `bucket restore-status`
 key            the `key` commands
 admin_token    the `admin-token` commands

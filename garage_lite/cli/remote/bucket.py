@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from garage_lite.cli.remote.key import find_key
@@ -53,6 +54,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
         rows += [("",), (title, names[0]), *(("", name) for name in names[1:])]
     print_table(rows)
     _print_rules(bucket)
+    _print_protection(bucket)
 
     print("\n==== KEYS FOR THIS BUCKET ====")
     keys: list[Row] = [("Permissions", "Access key", "", "Local aliases")]
@@ -123,6 +125,27 @@ def print_public_access(bucket: dict[str, Any]) -> None:
             "\nWarning: the bucket policy allows writes or deletions without an access key."
             " Review it with `garage-lite bucket policy`."
         )
+
+
+def _print_protection(bucket: dict[str, Any]) -> None:
+    if "objectLock" in bucket:
+        print("\n==== OBJECT LOCK ====")
+        retention = retention_text(bucket["objectLock"]["defaultRetention"])
+        print_table([("Default retention:", retention)])
+    presets: list[Row] = [
+        (key["access"], key["accessKeyId"], key["name"], key["prefix"] or "")
+        for key in bucket.get("presetKeys", [])
+    ]
+    _print_section("KEYS WITH A PRESET", ("Access", "Access key", "", "Prefix"), presets)
+
+
+def retention_text(retention: dict[str, Any] | None) -> str:
+    """Describe a bucket's default retention, as in `30 days, governance mode`."""
+    if retention is None:
+        return "none"
+    unit = "year" if "years" in retention else "day"
+    count = retention[f"{unit}s"]
+    return f"{count} {unit}{'' if count == 1 else 's'}, {retention['mode'].lower()} mode"
 
 
 def _print_section(title: str, head: Row, rows: list[Row]) -> None:
@@ -273,7 +296,15 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
         "accessKeyId": key["accessKeyId"],
         "permissions": {name: values[name] for name in ("read", "write", "owner")},
     }
-    print_bucket(await api.call(operation, body))
+    bucket = await api.call(operation, body)
+    print_bucket(bucket)
+    presets = bucket.get("presetKeys", [])
+    if any(preset["accessKeyId"] == key["accessKeyId"] for preset in presets):
+        print(
+            "Note: this key also has a preset on the bucket, which this command does not change."
+            " Revoke it with `garage-lite bucket remove-preset`.",
+            file=sys.stderr,
+        )
 
 
 async def website(context: Context, api: Api) -> None:

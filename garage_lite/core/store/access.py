@@ -19,6 +19,7 @@ from garage_lite.core.model.access.settings import (
     policy_document,
 )
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.policy import PolicyDocument
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.wire.features import Feature
@@ -37,9 +38,11 @@ class BucketAccess:
 
         Raises MalformedPolicy, or AccessDenied if the public access block forbids the policy.
         """
-        if body is None:
-            await self.buckets.configure(bucket.id, {"policy": None})
-            return
+        document = None if body is None else await self.check_policy(bucket, body)
+        await self.buckets.configure(bucket.id, {"policy": document})
+
+    async def check_policy(self, bucket: Bucket, body: bytes) -> PolicyDocument:
+        """Validate a policy as `set_policy` does, and return its stored form."""
         text = policy_text(body)
         names = [name for name, _ in bucket.aliases.items()]
         names += [name.partition(":")[2] for name, _ in bucket.local_aliases.items()]
@@ -52,7 +55,7 @@ class BucketAccess:
         document = policy_document(text, policy)
         if "keys" in document:
             self.require_feature(Feature.ACCESS_CONTROL)
-        await self.buckets.configure(bucket.id, {"policy": document})
+        return document
 
     async def _check_keys(self, key_ids: Collection[str]) -> None:
         if not all(map(self.catalog.key, key_ids)):

@@ -28,6 +28,7 @@ from garage_lite.core.errors import (
     NoSuchBucket,
     NoSuchUpload,
     NotAllowedHere,
+    OperationAborted,
     UploadsInProgress,
 )
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
@@ -361,14 +362,23 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
-    async def configure(self, bucket_id: BucketId, settings: Mapping[Setting, Any]) -> None:
+    async def configure(
+        self,
+        bucket_id: BucketId,
+        settings: Mapping[Setting, Any],
+        *,
+        based_on: Bucket | None = None,
+    ) -> None:
         """Set configuration documents in one step. None resets a setting.
 
-        The caller must validate the documents.
+        The caller must validate the documents. Raises OperationAborted if one of these settings
+        is no longer as in `based_on`.
         """
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
+            if based_on and any(getattr(bucket, n) != getattr(based_on, n) for n in settings):
+                raise OperationAborted
             changed = {name: getattr(bucket, name).set(settings[name], stamp) for name in settings}
             return [bucket_update(replace(bucket, **changed))]
 

@@ -35,6 +35,7 @@ from garage_lite.web.admin.handlers import (
 )
 from garage_lite.web.admin.handlers.access import settings as access
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
+from garage_lite.web.admin.handlers.protection import object_lock, presets
 from garage_lite.web.admin.health import (
     alerts,
     cluster_keys,
@@ -190,6 +191,10 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "CancelBucketRestore": _post(bucket_restore.cancel_restore),
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
+    "SetBucketObjectLock": _post(object_lock.set_object_lock),
+    "CreateVault": _post(presets.create_vault),
+    "AllowBucketKeyPrefix": _post(presets.allow_prefix),
+    "RemoveBucketKeyPreset": _post(presets.remove_preset),
     "AddBucketAlias": _post(buckets.add_alias),
     "RemoveBucketAlias": _post(buckets.remove_alias),
     "GetNodeInfo": _on_node(node.get_node_info, "GET", BodyForm.NONE),
@@ -222,6 +227,7 @@ _CATALOG_OPERATIONS: Final = frozenset(
         objects.__name__,
         tokens.__name__,
     }
+    | {object_lock.__name__, presets.__name__}
 )
 """Operations on buckets, access keys and tokens, which may have been created on another node."""
 

@@ -260,6 +260,12 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     right = {"bucketId": bucket, "accessKeyId": key, "permissions": {"write": True}}
     await answers.do("AllowBucketKey", right)
     await answers.do("DenyBucketKey", right)
+    who = {"bucketId": bucket, "accessKeyId": key}
+    await answers.do("AllowBucketKeyPrefix", who | {"prefix": "a/"})
+    await answers.do("RemoveBucketKeyPreset", who)
+    vault = await answers.do("CreateVault", {"globalAlias": "vault"})
+    unlocked = {"bucketId": vault["bucket"]["id"], "removeDefaultRetention": True}
+    await answers.do("SetBucketObjectLock", unlocked)
     await answers.do("AddBucketAlias", {"bucketId": bucket, "globalAlias": "other"})
     await answers.do("RemoveBucketAlias", {"bucketId": bucket, "globalAlias": "other"})
     for name in ("ListKeys", "ListKeysInfo", "ListBuckets", "ListBucketsInfo"):

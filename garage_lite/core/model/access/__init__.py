@@ -5,5 +5,6 @@ actions     the actions that a policy can name
 conditions  condition keys and operators
 statements  a compiled policy and its evaluation
 parser      validation and compilation of a policy's text
+presets     the statements of a vault and of a key that is limited to a prefix
 settings    a bucket's stored policy, public access block and object ownership
 """

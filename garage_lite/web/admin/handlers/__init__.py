@@ -14,6 +14,7 @@ know how a request arrived.
     objects         inspection of one object
     buckets         buckets, aliases and permissions
     bucket_config   CORS, lifecycle and website configuration as JSON
+    protection/     Object Lock, vaults and keys that are limited to a prefix
     encryption      default encryption of buckets
     access_keys     S3 access keys
     tokens          admin tokens

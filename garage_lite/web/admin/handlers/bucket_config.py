@@ -5,7 +5,7 @@ same functions parse and serialize both formats. An empty list means that nothin
 Invalid rules raise AdminError.
 
 The website configuration uses Garage's JSON, with AWS's element names in the routing rules.
-`redirectAllRequestsTo` is a Garage Lite extension.
+`redirectAllRequestsTo` is a Garage Lite extension, and so are `objectLock` and `presetKeys`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,11 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from garage_lite.core.errors import CallerError
+from garage_lite.core.model.access.presets import format_prefix, grants_of
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.cors import CorsDocument
 from garage_lite.core.model.lifecycle import LifecycleDocument, LifecycleRule
+from garage_lite.core.model.object_lock.configuration import default_retention, is_lock_enabled
 from garage_lite.core.model.website import (
     DEFAULT_CODE,
     DEFAULT_INDEX,
@@ -25,6 +28,7 @@ from garage_lite.core.model.website import (
     WebsiteDocument,
     check,
 )
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.s3.handlers import cors, lifecycle
@@ -177,3 +181,31 @@ def _rule_json(rule: RoutingRule) -> dict[str, Any]:
 
 def _without_none(**members: Any) -> dict[str, Any]:
     return {name: value for name, value in members.items() if value is not None}
+
+
+def protection_json(catalog: CatalogCache, bucket: Bucket) -> dict[str, Any]:
+    """Return the members `objectLock` and `presetKeys`, each only if the bucket has the feature."""
+    shown: dict[str, Any] = {}
+    if is_lock_enabled(bucket):
+        shown["objectLock"] = {"defaultRetention": _retention_json(bucket)}
+    presets = [
+        {
+            "accessKeyId": key.id,
+            "name": key.name.value,
+            "access": grant.access.value,
+            "prefix": format_prefix(grant.prefix) if grant.prefix else None,
+        }
+        for grant in grants_of(bucket)
+        if (key := catalog.key(grant.key_id)) is not None
+    ]
+    if presets:
+        shown["presetKeys"] = presets
+    return shown
+
+
+def _retention_json(bucket: Bucket) -> dict[str, Any] | None:
+    default = default_retention(bucket)
+    if default is None:
+        return None
+    period = {"days": default.days} if default.days else {"years": default.years}
+    return {"mode": default.mode.value, **period}

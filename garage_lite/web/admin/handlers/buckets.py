@@ -24,6 +24,7 @@ from garage_lite.web.admin.handlers.access_keys import (
 from garage_lite.web.admin.handlers.bucket_config import (
     cors_json,
     lifecycle_json,
+    protection_json,
     read_cors,
     read_lifecycle,
     read_website,
@@ -235,6 +236,7 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     if public is not None:
         shown["publicAccess"] = public
     shown |= access_documents(bucket)
+    shown |= protection_json(context.catalog, bucket)
     return shown | {
         "keys": _keys_json(context, bucket),
         "objects": counters.objects,

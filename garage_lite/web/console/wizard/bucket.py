@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.web.admin.handlers.protection.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -55,15 +56,15 @@ async def make(
     name = fields.get("bucket", "").strip().lower() or PURPOSES[purpose]
     if name == progress.drafts.get("bucket"):
         return see_other(progress.page())
-    encrypt = "encrypt" in fields
+    encrypt, vault = "encrypt" in fields, purpose == "backups" and "vault" in fields
     try:
         if encrypt != await _encrypts_new_buckets(ctx):
             await call(ctx.node.admin, "SetNewBucketEncryption", {"enabled": encrypt})
-        key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES)
+        key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES, vault=vault)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
         wrong = ctx.t("bucket.taken") if taken else error.message
-        return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt)
+        return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt, vault=vault)
     await progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
     return see_other(progress.page())
 
@@ -72,7 +73,9 @@ async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
     return bool((await call(ctx.node.admin, "GetNewBucketEncryption", None))["enabled"])
 
 
-async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, public: bool) -> str:
+async def _make(
+    ctx: RequestContext, progress: WizardProgress, name: str, *, public: bool, vault: bool
+) -> str:
     """Create the bucket and its access key, and return the key's id.
 
     Raises AdminError. A retry reuses the bucket that the first attempt created.
@@ -85,6 +88,8 @@ async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, pub
     encrypt = await _encrypts_new_buckets(ctx)
     if encrypt != ("encryption" in bucket):  # the switch was changed before a retry
         await call(admin, "SetBucketEncryption", {"bucketId": bucket["id"], "enabled": encrypt})
+    if vault:
+        return str((await call(admin, "CreateVault", {"globalAlias": name}))["key"]["accessKeyId"])
     if public:
         access = {"enabled": True, "indexDocument": "index.html"}
         body = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
@@ -97,7 +102,13 @@ async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, pub
 
 
 def _page(
-    ctx: RequestContext, chosen: str, name: str, wrong: str = "", *, encrypt: bool
+    ctx: RequestContext,
+    chosen: str,
+    name: str,
+    wrong: str = "",
+    *,
+    encrypt: bool,
+    vault: bool = False,
 ) -> web.Response:
     t = ctx.t
     tiles = "".join(
@@ -120,6 +131,8 @@ def _page(
             hint=t("bucket.name_hint"),
             wrong=wrong,
         )
+        + f'<div id="vault">{checkbox("vault", t("bucket.vault"), checked=vault)}'
+        + f'<p class="hint">{escape(t("bucket.vault_hint", days=VAULT_DAYS))}</p></div>'
         + f"<div>{checkbox('encrypt', t('bucket.encrypt'), checked=encrypt)}"
         + f'<p class="hint">{escape(t("bucket.encrypt_hint"))}</p></div>'
         + f"{button(t('bucket.make'))}</form>"

@@ -6,10 +6,11 @@ import { DeleteBucket } from "./delete-bucket.js";
 import { Encryption } from "./encryption.js";
 import { Lifecycle } from "./lifecycle.js";
 import { Notifications } from "./notifications.js";
+import { ObjectLock } from "./object-lock.js";
 import { Quotas } from "./quotas.js";
 import { Restore } from "./restore.js";
 
-const CARDS = [Aliases, Quotas, Encryption, Lifecycle, Cors, Notifications, Restore, DeleteBucket];
+const CARDS = [Aliases, Quotas, Encryption, ObjectLock, Lifecycle, Cors, Notifications, Restore, DeleteBucket];
 
 export const Tab = ({ bucket, reload }) => html`
   <div class="stack narrow">${CARDS.map((Card) => html`<${Card} key=${Card.name} bucket=${bucket} reload=${reload} />`)}</div>`;

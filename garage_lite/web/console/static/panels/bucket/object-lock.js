@@ -1,0 +1,61 @@
+// A bucket's Object Lock: enabling it, and the default retention of new versions.
+import { change } from "../../api.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { Notice } from "../../parts/status.js";
+import { t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+const MODES = ["GOVERNANCE", "COMPLIANCE"];
+
+function describe(lock) {
+  if (!lock) return t("lock.off");
+  const retention = lock.defaultRetention;
+  if (!retention) return t("lock.no_default");
+  const mode = t(`lock.${retention.mode.toLowerCase()}`);
+  return t(retention.years ? "lock.for_years" : "lock.for_days", { n: retention.years ?? retention.days, mode });
+}
+
+/** Radio buttons for the retention mode. Compliance mode must be confirmed before the form is sent. */
+export function ModeChoice({ mode, setMode, modes = MODES }) {
+  return html`
+    <fieldset class="stack tight"><legend>${t("lock.mode")}</legend>
+      ${modes.map((each) => html`<label key=${each} class="choice">
+        <input type="radio" name="mode" value=${each} checked=${mode === each} onChange=${() => setMode(each)} />
+        <span><strong>${t(`lock.${each.toLowerCase()}`)}</strong><span class="hint">${t(`lock.${each.toLowerCase()}_hint`)}</span></span></label>`)}</fieldset>
+    ${mode === "COMPLIANCE" && html`
+      <${Notice} kind="warn">${t("lock.compliance_warning")}<//>
+      <label class="check"><input type="checkbox" required /><span>${t("lock.compliance_confirm")}</span></label>`}`;
+}
+
+export function ObjectLock({ bucket, reload }) {
+  const [editing, setEditing] = useState(false);
+  const lock = bucket.objectLock;
+  const submit = async ({ mode, count, unit }) => {
+    const wanted = mode === "NONE" ? { removeDefaultRetention: true } : { defaultRetention: { mode, [unit]: Number(count) } };
+    await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted });
+    await reload();
+  };
+  return html`
+    <section class="card stack"><div><h2>${t("lock.title")}</h2><p class="hint">${t("lock.hint")}</p></div>
+      <p>${describe(lock)}</p>
+      <div class="actions"><button class="button" onClick=${() => setEditing(true)}>${t(lock ? "lock.change" : "lock.enable")}</button></div>
+      ${editing && html`<${LockDialog} lock=${lock} close=${() => setEditing(false)} submit=${submit} />`}
+    </section>`;
+}
+
+function LockDialog({ lock, close, submit }) {
+  const before = lock?.defaultRetention;
+  const [mode, setMode] = useState(before?.mode ?? (lock ? "NONE" : "GOVERNANCE"));
+  const [unit, setUnit] = useState(before?.years ? "years" : "days");
+  return html`
+    <${FormDialog} title=${t(lock ? "lock.change" : "lock.enable")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
+      <p>${t(lock ? "lock.change_hint" : "lock.enable_hint")}</p>
+      <${ModeChoice} mode=${mode} setMode=${setMode} modes=${[...MODES, "NONE"]} />
+      ${mode !== "NONE" && html`<div class="grid">
+        <${Field} label=${t("lock.period")} name="count" type="number" min="1" step="1" required defaultValue=${before?.years ?? before?.days ?? 30} />
+        <${Field} label=${t("lock.unit")} name="unit">${(attributes) => html`
+          <select ...${attributes} value=${unit} onChange=${(event) => setUnit(event.target.value)}>
+            ${["days", "years"].map((each) => html`<option key=${each} value=${each}>${t(`lock.${each}`)}</option>`)}</select>`}<//>
+      </div>`}
+    <//>`;
+}

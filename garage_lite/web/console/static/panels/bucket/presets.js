@@ -1,0 +1,94 @@
+// The access presets of a bucket: keys that are limited to a prefix, and the vault.
+import { change } from "../../api.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { Icon } from "../../parts/icon.js";
+import { NewKey } from "../../parts/key.js";
+import { toast, withToast } from "../../parts/toasts.js";
+import { to } from "../../router.js";
+import { sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+import { nameOf } from "./name.js";
+import { ModeChoice } from "./object-lock.js";
+
+const VAULT_DAYS = 30;
+const DESCRIPTIONS = { read: "presets.reads", "read-write": "presets.writes", vault: "presets.vault_key" };
+
+/** `keys` are all access keys, and `reload()` fetches them and the bucket again. */
+export function Presets({ bucket, keys, reload }) {
+  const [Form, setForm] = useState(null);
+  const [made, setMade] = useState(null);
+  const [removing, setRemoving] = useState(null);
+  const grants = bucket.presetKeys ?? [];
+  const describe = (grant) => t(DESCRIPTIONS[grant.access], { prefix: sanitizeName(grant.prefix ?? "") });
+  const done = async (key) => {
+    await reload();
+    if (key?.secretAccessKey) setMade(key);
+    else toast(t("saved"));
+  };
+  const remove = async () => {
+    await change("RemoveBucketKeyPreset", { bucketId: bucket.id, accessKeyId: removing.accessKeyId, prefix: removing.prefix });
+    await reload();
+  };
+  const named = bucket.globalAliases.length > 0;
+  return html`
+    <section class="card stack"><div><h2>${t("presets.title")}</h2><p class="hint">${t(named ? "presets.hint" : "presets.needs_name")}</p></div>
+      ${grants.length > 0 && html`<ul class="names">${grants.map((grant) => html`<li key=${`${grant.accessKeyId} ${grant.prefix}`}>
+        <span><a href=${to("keys", grant.accessKeyId)}>${sanitizeName(grant.name)}</a> ${describe(grant)}</span>
+        <button class="button quiet small" aria-label=${t("presets.remove", { name: grant.name })} title=${t("remove")}
+          onClick=${() => setRemoving(grant)}><${Icon} name="close" /></button></li>`)}</ul>`}
+      <div class="actions">
+        <button class="button" disabled=${!named} onClick=${() => setForm(() => PrefixDialog)}>${t("presets.prefix")}</button>
+        <button class="button" disabled=${!named} onClick=${() => setForm(() => VaultDialog)}>${t("presets.vault")}</button></div>
+      ${Form && html`<${Form} bucket=${bucket} keys=${keys} close=${() => setForm(null)} done=${done} />`}
+      ${removing && html`<${FormDialog} title=${t("presets.remove", { name: sanitizeName(removing.name) })} action=${t("remove")} danger
+        close=${() => setRemoving(null)} submit=${remove}><p>${t("presets.remove_hint")}</p><//>`}
+      ${made && !Form && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}
+    </section>`;
+}
+
+function KeyChoice({ keys, initial = "", offerNew = true }) {
+  const [chosen, setChosen] = useState(initial);
+  return html`<${Field} label=${t("access.key")} hint=${chosen && t("presets.key_hint")} name="key">${(attributes) => html`
+    <select ...${attributes} value=${chosen} onChange=${(event) => setChosen(event.target.value)}>
+      ${offerNew && html`<option value="">${t("presets.new_key")}</option>`}
+      ${keys.map((key) => html`<option key=${key.id} value=${key.id}>${sanitizeName(key.name)} (${key.id.slice(0, 8)})</option>`)}</select>`}<//>`;
+}
+
+function PrefixDialog({ bucket, keys, close, done }) {
+  const submit = async ({ prefix, key, write }) => {
+    const made = key ? null : await change("CreateKey", { name: `${nameOf(bucket)}/${prefix}` });
+    const accessKeyId = key || made.accessKeyId;
+    try {
+      await change("AllowBucketKeyPrefix", { bucketId: bucket.id, accessKeyId, prefix, write: Boolean(write) });
+    } catch (error) {
+      if (made) await withToast(() => change("DeleteKey", undefined, { id: accessKeyId }));
+      throw error;
+    }
+    await done(made);
+  };
+  return html`
+    <${FormDialog} title=${t("presets.prefix")} action=${t("save")} close=${close} submit=${submit}>
+      <${Field} label=${t("presets.folder")} hint=${t("presets.folder_hint")} name="prefix" placeholder="alice/" required autofocus
+        autocapitalize="none" autocomplete="off" spellcheck=${false} />
+      <${KeyChoice} keys=${keys} />
+      <label class="check"><input type="checkbox" name="write" /><span>${t("presets.write")}</span></label>
+    <//>`;
+}
+
+function VaultDialog({ bucket, keys, close, done }) {
+  const before = bucket.objectLock?.defaultRetention;
+  const current = bucket.presetKeys?.find((grant) => grant.access === "vault");
+  const [mode, setMode] = useState(before?.mode ?? "GOVERNANCE");
+  const submit = async ({ days, key }) => {
+    const made = await change("CreateVault", { globalAlias: bucket.globalAliases[0], days: Number(days), mode, accessKeyId: key || null });
+    await done(made.key);
+  };
+  return html`
+    <${FormDialog} title=${t("presets.vault")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
+      <p>${t("presets.vault_hint")} ${!bucket.objectLock && t("lock.enable_hint")}</p>
+      <${Field} label=${t("presets.days")} hint=${t("presets.days_hint")} name="days" type="number" min="1" step="1" required
+        defaultValue=${before ? before.days ?? before.years * 365 : VAULT_DAYS} />
+      <${ModeChoice} mode=${mode} setMode=${setMode} />
+      <${KeyChoice} keys=${keys} initial=${current?.accessKeyId} offerNew=${!current} />
+    <//>`;
+}

@@ -1,0 +1,76 @@
+"""Tests the console's cards for Object Lock, the presets and the bucket policy."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser import check_accessible, picture
+from tests.e2e.client import Client
+
+
+@pytest.fixture(scope="module")
+def client(node):
+    return Client(node)
+
+
+def visit(page, node, client, name, tab):
+    """Create a bucket and open a tab. Return a function that fetches the bucket's description."""
+    bucket = client.bucket(name).rpartition("/")[2]
+    page.goto(f"{node.url}/#/buckets/{bucket}/{tab}")
+    return lambda: client.ask("GET", "/v2/GetBucketInfo", id=bucket)
+
+
+def test_compliance_mode_must_be_confirmed(page, node, client):
+    info = visit(page, node, client, "locked", "settings")
+    page.get_by_role("button", name="Enable Object Lock").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_role("radio", name="Compliance").check()
+    expect(dialog).to_contain_text("Compliance mode can’t be undone")
+    dialog.get_by_label("Retention period").fill("2")
+    dialog.get_by_label("Unit").select_option("years")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog.get_by_role("checkbox")).to_be_focused()
+    assert "objectLock" not in info()
+    check_accessible(page)
+    picture(page, "object-lock")
+    dialog.get_by_role("checkbox").check()
+    dialog.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("locked for 2 years. Mode: Compliance.")).to_be_visible()
+
+    page.get_by_role("button", name="Change the default retention").click()
+    dialog.get_by_role("radio", name="No default retention").check()
+    dialog.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("only if the application asks")).to_be_visible()
+    assert info()["objectLock"] == {"defaultRetention": None}
+
+
+def test_presets(watched, node, client):
+    page, seen = watched
+    seen.tolerated = ["400 (Bad Request)"]
+    info = visit(page, node, client, "shared", "access")
+    dialog = page.get_by_role("dialog")
+    page.get_by_role("button", name="Limit a key to a folder").click()
+    dialog.get_by_label("Folder").fill("a*b")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("A prefix can't contain")
+    assert client.ask("GET", "/v2/ListKeys") == []
+    dialog.get_by_label("Folder").fill("<b>alice")
+    dialog.get_by_label("Also allow writing").check()
+    dialog.get_by_role("button", name="Save").click()
+    dialog.get_by_role("button", name="Done").click()
+    expect(page.get_by_text("can read, write and delete in <b>alice/")).to_be_visible()
+
+    page.get_by_role("button", name="Set up a vault").click()
+    dialog.get_by_label("Days to keep").fill("14")
+    picture(page, "vault")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog).to_contain_text("shared-vault” is ready")
+    dialog.get_by_role("button", name="Done").click()
+    check_accessible(page)
+    picture(page, "presets")
+    page.get_by_role("button", name="Revoke this access of shared/").click()
+    dialog.get_by_role("button", name="Remove").click()
+    expect(dialog).to_have_count(0)
+    assert [key["access"] for key in info()["presetKeys"]] == ["vault"]
+    assert info()["objectLock"]["defaultRetention"] == {"mode": "GOVERNANCE", "days": 14}
