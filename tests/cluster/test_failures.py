@@ -123,6 +123,8 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     cluster.until(
         lambda: {n["node"]: n["isCurrent"] for n in first.asked("ListRecoveryKits")}[identifier]
     )
+    (cluster_key,) = first.asked("ListClusterKeys")["keys"]
+    assert len(cluster_key["nodes"]) == 3 and cluster_key["isSaved"]
     broken.kill()
     shutil.rmtree(broken.directory / "meta")
 

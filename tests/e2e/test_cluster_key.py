@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import PASSWORD, check_accessible, opened, picture
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.test_backup import SLOW, log_in, press
 from tests.process import Key
 
@@ -49,6 +49,8 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             expect(page.get_by_text("A key is missing on this node")).to_be_visible(**SLOW)
             check_accessible(page)
             picture(page, "cluster-key")
+            page.set_viewport_size({"width": 360, "height": 740})
+            check_fits(page)
             press(page, "Import from a recovery kit")
             page.locator("[name=kit]").set_input_files(download.value.path())
             page.locator("[name=phrase]").fill(phrase)

@@ -38,5 +38,5 @@ export function ClusterKey() {
 }
 
 const Key = ({ info }) => html`<li><span><strong class="mono">${info.id}</strong>${" "}
-  ${info.isMissing ? html`<${Tag} kind="bad">${t("cluster_key.tag_missing")}<//>` : info.isCurrent && html`<${Tag} kind="good">${t("cluster_key.tag_current")}<//>`}<br />
+  ${info.isMissing ? html`<${Tag} kind="bad">${t("cluster_key.tag_missing")}<//>` : info.isCurrent && info.nodes.length > 0 && html`<${Tag} kind="good">${t("cluster_key.tag_current")}<//>`}<br />
   <span class="soft small-text">${dateTime(info.created)} · ${t("cluster_key.nodes", { n: info.nodes.length })} · ${info.isSaved ? t("cluster_key.saved") : t("cluster_key.unsaved")}</span></span></li>`;
