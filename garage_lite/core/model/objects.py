@@ -2,7 +2,7 @@
 
 The content of a version (kind, size, ETag, headers) never changes. The mutable fields merge
 monotonically: the flags `removed` and `order_final` can only be set, and `supersedes` can only
-increase.
+increase. The exception is that a lock wins over a removal that was not checked against it.
 
 A removal is recorded in the row that causes it, so the write and the removal cannot become
 separated. Only null versions are ever superseded. A write from before versioning was enabled may
@@ -31,6 +31,7 @@ import msgpack
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.ids import VersionId
+from garage_lite.core.model.object_lock.retention import ignores_removal
 from garage_lite.core.model.rowkeys import VersionTimestamp
 
 TAG = 1
@@ -297,16 +298,19 @@ class ObjectVersion(NamedTuple):
             return self
         is_alike = _IMMUTABLE_FIELDS(self) == _IMMUTABLE_FIELDS(other)
         base = self if is_alike else max(self, other, key=_encode_immutable_fields)
+        attributes = self.attributes.merge(other.attributes)
+        aborted = self.aborted or other.aborted
+        removed = self.removed or other.removed
         return base._replace(
-            removed=self.removed or other.removed,
+            removed=removed and (aborted or not ignores_removal(attributes)),
             order_final=self.order_final or other.order_final,
             supersedes=max(self.supersedes, other.supersedes),
             ballot=max(self.ballot or (0, b""), other.ballot or (0, b""))
             if (self.ballot or other.ballot)
             else None,
-            aborted=self.aborted or other.aborted,
+            aborted=aborted,
             quorum_confirmed=self.quorum_confirmed or other.quorum_confirmed,
-            attributes=self.attributes.merge(other.attributes),
+            attributes=attributes,
         )
 
     def as_removed(self) -> ObjectVersion:

@@ -8,7 +8,7 @@ from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.store.objects.lock import changes
 from garage_lite.core.table.preconditions import bucket_exists
-from tests.sim.mutants.patches import around, named, nothing, setting
+from tests.sim.mutants.patches import around, named, setting
 from tests.sim.mutants.runner import Mutant
 
 RACES: Final = ("locks, calm", "locks")
@@ -58,12 +58,12 @@ OBJECT_LOCK: Final = (
     ),
     Mutant(
         "a lock is enabled without a flush",
-        INTERRUPTED,
+        ("locks, overwrite in flight",),
         setting(BucketFlush, "flush", _no_failures),
     ),
     Mutant(
-        "a lock is ignored in a hand-off",
+        "a lock loses to an unchecked removal",
         INTERRUPTED,
-        named("garage_lite.core.cluster.sync.missed_versioning._drop_removals", nothing),
+        named("garage_lite.core.model.objects.ignores_removal", lambda _: False),
     ),
 )

@@ -27,7 +27,7 @@ from tests.sim.harness.faults import DAY_US
 from tests.sim.harness.loop import SimClock
 from tests.sim.harness.simulation import BUCKET, Run
 from tests.sim.workloads.directed import holding
-from tests.sim.workloads.versioning import KEY, SPREAD_SECONDS, _Scene, replace_holder
+from tests.sim.workloads.versioning import KEY, SPREAD_SECONDS, _Scene, put_small, replace_holder
 
 HOUR_MS: Final = 3_600_000
 VERSIONS: Final = 9
@@ -240,6 +240,24 @@ async def a_retention_ends(run: Run) -> None:
         run.wrong.append("the version can't be deleted after its date")
 
 
+async def an_overwrite_is_in_flight(run: Run) -> None:
+    """The lock is enabled on an unversioned bucket while one node has a newer null version."""
+    locks, scene = _Locks(run), _Scene(run)
+    await locks.insist(locks.put)
+    await asyncio.sleep(5)
+    pushes = holding(run, "sync/", [0, 1, 2], [scene.holder.number])
+    writing = await scene.write_at_holder(put_small)
+    scene.hold_no_more()
+    pushes.stops = lambda *_: False
+    assert await locks.attempt(locks.enable, scene.first.number)
+    if await locks.do(locks.hold, locks.versions[0], scene.first.number):
+        await scene.remember()
+    scene.deliver()
+    pushes.let_go()
+    await writing
+    await scene.check()
+
+
 async def a_deletion_is_interrupted(run: Run) -> None:
     """A deletion from before the lock is on one node, which is up, down, or then replaced."""
     locks, scene = _Locks(run), _Scene(run)
@@ -252,8 +270,10 @@ async def a_deletion_is_interrupted(run: Run) -> None:
         await locks.delete(node, version)
 
     writing = await scene.write_at_holder(delete)
-    if how:
+    if how == 1:
         scene.holder.kill(power=False)
+    elif how == 2:
+        run.cluster.isolate([scene.holder.number])
     scene.hold_no_more()
     pushes.stops = lambda *_: False
     if how == 2:

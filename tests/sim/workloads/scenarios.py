@@ -188,6 +188,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "locks, clocks": Workload(object_lock.clocks_are_set_forward, (), (), nodes=(3,), seeds=2),
     "locks, expiry": Workload(object_lock.a_retention_ends, (), (), nodes=(3,), seeds=1),
+    "locks, overwrite in flight": Workload(
+        object_lock.an_overwrite_is_in_flight, (), (), nodes=(3,), seeds=4
+    ),
     "locks, interrupted deletion": Workload(
         object_lock.a_deletion_is_interrupted, (), (), nodes=(3,), spare=1, seeds=6
     ),

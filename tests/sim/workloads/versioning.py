@@ -228,14 +228,21 @@ async def the_write_is_in_flight(run: Run) -> None:
 
 
 async def replace_holder(scene: _Scene) -> None:
-    """Give the dead holder's role to the spare node, and wait until the change is complete."""
+    """Give the dead holder's role to the spare node, and wait until the change is complete.
+
+    A holder that is still up learns of the change and then dies.
+    """
     cluster = scene.cluster
     staying = [scene.first.number, scene.second.number, SPARE]
     await cluster.change_layout(scene.first.number, staying)
+    if scene.holder.is_up:
+        await cluster.spread_layout()
+        scene.holder.kill(power=False)
     await asyncio.sleep(10)
 
     async def skip_dead(node: Node) -> None:
-        await node.layout.skip_dead(2, cluster.ids(staying), allow_missing_data=False)
+        if len(node.layout.lookup.versions) > 1:
+            await node.layout.skip_dead(2, cluster.ids(staying), allow_missing_data=False)
 
     await scene.first.run(skip_dead)
     layouts = [node.running.layout for node in cluster.up() if node.running is not None]

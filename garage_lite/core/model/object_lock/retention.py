@@ -2,6 +2,7 @@
 
     attributes["retention"]  = [1 governance | 2 compliance, retain until (ms)] | nil
     attributes["legal-hold"] = true | false
+    attributes["released"]   = true, in the removal of a version whose lock was checked
 
 Their timestamps count the changes, starting at 0, and only a compare-and-set raises them. A plain
 write of the version, such as a change of its tags, carries an equal or lower count and therefore
@@ -19,6 +20,7 @@ from garage_lite.core.model.object_lock.configuration import DefaultRetention, L
 
 RETENTION: Final = "retention"
 LEGAL_HOLD: Final = "legal-hold"
+RELEASED: Final = "released"
 _MODES: Final = {1: LockMode.GOVERNANCE, 2: LockMode.COMPLIANCE}
 _CODES: Final = {mode: code for code, mode in _MODES.items()}
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -78,6 +80,21 @@ def with_default(attributes: Attributes, default: DefaultRetention, now_ms: int)
         return attributes
     retention = Retention(default.mode, now_ms + default.period_ms)
     return with_initial_lock(attributes, VersionLock(retention))
+
+
+def as_released(attributes: Attributes) -> Attributes:
+    """Return the attributes for a removal that was checked against the version's lock."""
+    return attributes.set(RELEASED, True, 0)
+
+
+def ignores_removal(attributes: Attributes) -> bool:
+    """Return whether the version has ever had a lock, and no removal was checked against it.
+
+    An unchecked removal can only be a failed one from before the lock, brought back by a node that
+    left the layout, or one by a release without Object Lock.
+    """
+    names = attributes.entries
+    return RELEASED not in names and (RETENTION in names or LEGAL_HOLD in names)
 
 
 def check_removal(lock: VersionLock, now_ms: int, *, bypass: bool) -> None:

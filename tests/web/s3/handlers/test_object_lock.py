@@ -9,6 +9,7 @@ import time
 import pytest
 import pytest_asyncio
 
+from garage_lite.core.cluster.table.version_changes import removal_of
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.rowkeys import object_prefix
@@ -188,6 +189,13 @@ async def test_a_stale_change_of_tags_does_not_undo_an_extension(w):
     tagged = stale._replace(attributes=stale.attributes.set("tags", [["a", "b"]], 1 << 60))
     assert await w.tables.rewrite_version(object_prefix(w.settings.id, b"k"), tagged)
     assert await w.lock() == ("COMPLIANCE", LATER, None)
+
+
+async def test_a_removal_that_did_not_check_the_lock_has_no_effect(w):
+    await w.put("COMPLIANCE")
+    version = await w.objects.head(w.settings.id, b"k")
+    await w.tables.write([removal_of(object_prefix(w.settings.id, b"k"), version)])
+    assert (await w.call("GET", "/bucket/k")).body == b"x"
 
 
 async def test_lifecycle_waits_for_the_lock_and_ignores_a_clock_step(w, monkeypatch):

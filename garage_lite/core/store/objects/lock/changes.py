@@ -16,6 +16,7 @@ from garage_lite.core.model.object_lock.configuration import is_lock_enabled
 from garage_lite.core.model.object_lock.retention import (
     Retention,
     VersionLock,
+    as_released,
     check_change,
     check_removal,
     lock_of,
@@ -112,7 +113,8 @@ async def remove_unless_locked(
         if not is_wanted(alive, version):
             return None
         check_removal(lock_of(version.attributes), now_ms, bypass=bypass)
-        return version.as_removed()
+        removal = version.as_removed()
+        return removal._replace(attributes=as_released(removal.attributes))
 
     return await _update(storage, prefix, found, update, deletes_only=True) is not None
 
