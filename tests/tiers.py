@@ -87,6 +87,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
         "tests/cli/test_access.py",
+        "tests/fuzz/test_fuzz.py::test_a_seeded_search_finds_nothing",
         "tests/cli/export/test_disks.py",
         "tests/cli/test_cluster_key.py",
         "tests/cli/export/test_encrypted.py",

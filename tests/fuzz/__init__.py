@@ -1,0 +1,9 @@
+"""Coverage-guided fuzzing of the parsers, with atheris.
+
+target      the definition of a target
+s3          signatures, aws-chunked bodies, forms, POST policies and XML
+    policies    bucket policies and their wildcards
+wire        RPC frames and chunks, DNS and join strings
+storage     WAL and pack records
+run         the command that fuzzes them
+"""

@@ -1,0 +1,44 @@
+"""The short, seeded form of the fuzzing."""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.fuzz.run import TARGETS
+
+RUNS = 5000
+HAS_WHEEL = platform.machine() == "x86_64" and sys.version_info < (3, 14)
+"""The condition under which pyproject.toml installs atheris."""
+
+
+@pytest.mark.parametrize("name", TARGETS)
+def test_seeds_are_accepted_and_earlier_findings_are_fixed(name):
+    target = TARGETS[name]
+    assert target.seeds and all(map(target.check, target.seeds))
+    for data in target.regressions:
+        target.check(data)
+
+
+@pytest.mark.skipif(not HAS_WHEEL, reason="atheris has no wheel for this platform")
+def test_a_seeded_search_finds_nothing(tmp_path):
+    command = [sys.executable, "-m", "tests.fuzz.run", f"--runs={RUNS}", "--seed=1"]
+    # libFuzzer's choices depend on memory addresses. Some containers forbid fixing them.
+    if subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0:
+        command = ["setarch", "-R", *command]
+    done = subprocess.run(
+        [*command, f"--directory={tmp_path}"],
+        cwd=Path(__file__).parents[2],
+        env={**os.environ, "PYTHONHASHSEED": "0"},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    covered = re.findall(rf"^(\S+): {RUNS} inputs, [1-9]\d+ edges$", done.stdout, re.MULTILINE)
+    assert covered == list(TARGETS), done.stdout
