@@ -246,7 +246,8 @@ class Verifier:
         if self.service != S3:
             path = quote_from_bytes(path.encode("utf-8", "surrogateescape"), safe="/-_.~")
         canonical = canonical_request(method, path, query, headers, signed_headers, payload)
-        valid = hmac.compare_digest(sign(signing_key, timestamp, scope, canonical), signature)
+        expected = sign(signing_key, timestamp, scope, canonical)
+        valid = signature.isascii() and hmac.compare_digest(expected, signature)
         signer = require_signer(valid, key, key_id)
         return VerifiedSignature(signer, payload, timestamp, scope, signing_key, signature)
 
@@ -352,10 +353,10 @@ def _timestamp_of_date(date: str | None) -> str:
     """Convert the Date header to a signature timestamp, for requests without x-amz-date."""
     try:
         parsed = parsedate_to_datetime(date or "")
-    except ValueError:
+        # A date without a zone (`-0000`) is in UTC.
+        moment = parsed.astimezone(UTC) if parsed.tzinfo else parsed
+    except (ValueError, OverflowError):
         return date or ""
-    # A date without a zone (`-0000`) is in UTC.
-    moment = parsed.astimezone(UTC) if parsed.tzinfo else parsed
     return moment.strftime("%Y%m%dT%H%M%SZ")
 
 
