@@ -102,11 +102,15 @@ def test_a_real_node_goes_back_in_time(process, capsys):
         code, text = run("bucket", "restore", "photos", "--to", then, "--prefix", "it's/")
         assert code == 0 and " UTC)" in text and "it's/\\x1b[2J" in text
         assert s3.get_object(**film)["Body"].read() == b"ransom"
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        lock = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+        s3.put_object_lock_configuration(Bucket="photos", ObjectLockConfiguration=lock)
         suggested = shlex.split(text.splitlines()[-1])[1:]
         code, text = run(*suggested)
         assert code == 0 and "1 (36.0 kB)" in text
         assert s3.get_object(**film)["Body"].read() == b"film" * 9000
         assert s3.head_object(**film)["ServerSideEncryption"] == "AES256"
+        assert s3.head_object(**film)["ObjectLockMode"] == "COMPLIANCE"
         assert s3.list_objects_v2(Bucket="photos")["KeyCount"] == 1
         assert "1 (36.0 kB)" in run("bucket", "restore-status", "photos")[1]
         assert "nothing to change" in run(*suggested)[1]

@@ -12,9 +12,11 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, Block, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
 
@@ -86,14 +88,22 @@ def action_for(history: KeyHistory) -> RestoreAction:
     return RestoreAction.KEEP if then == current else RestoreAction.COPY
 
 
-def is_equivalent(current: ObjectVersion, then: ObjectVersion) -> bool:
-    """Return whether `current` has the content, headers and tags of `then`, and is encrypted if
-    that is."""
+def restored_acl(bucket: Bucket, then: ObjectVersion) -> str | None:
+    """Return the ACL for a copy of `then`: its own, unless the bucket blocks new public ACLs."""
+    acl: str | None = then.attributes.get(ACL_ATTRIBUTE)
+    return None if acl == PUBLIC_READ and blocks(bucket, Block.NEW_ACLS) else acl
+
+
+def is_equivalent(bucket: Bucket, current: ObjectVersion, then: ObjectVersion) -> bool:
+    """Return whether `current` has the content, headers, tags and ACL of `then`, and is encrypted
+    if that is."""
     same_content = (current.size, current.etag_text) == (then.size, then.etag_text) or (
         current.attributes.get(RESTORED_FROM) == then.timestamp.text
     )
+    acls = then.attributes.get(ACL_ATTRIBUTE), restored_acl(bucket, then)
     return (
         same_content
+        and current.attributes.get(ACL_ATTRIBUTE) in acls
         and (current.meta.encryption is not None or then.meta.encryption is None)
         and sorted(current.meta.headers) == sorted(then.meta.headers)
         and from_attributes(current.attributes) == from_attributes(then.attributes)

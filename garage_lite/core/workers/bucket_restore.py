@@ -25,7 +25,6 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.access.settings import ACL_ATTRIBUTE
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -44,6 +43,7 @@ from garage_lite.core.store.restore_plan import (
     check_point,
     check_versioning,
     is_equivalent,
+    restored_acl,
     warnings_for,
 )
 from garage_lite.core.tasks import gather_or_cancel
@@ -236,7 +236,7 @@ class RestoreJob:
         source = await objects.head(bucket.id, then.key, then.version_id)
         if not current.is_marker and current.size == then.size:
             newest = await objects.head(bucket.id, then.key, current.version_id)
-            if is_equivalent(newest, source):
+            if is_equivalent(bucket, newest, source):
                 return False
         if source.meta.needs_customer_key:
             raise NotAllowedHere(
@@ -250,8 +250,8 @@ class RestoreJob:
             bucket,
             then.key,
             headers=source.meta.headers,
+            acl=restored_acl(bucket, source),
             sse_s3=source.meta.encryption is not None,
-            acl=source.attributes.get(ACL_ATTRIBUTE),
             any_size=True,
         )
         copy, _ = await self._services.copies.copy_object(request)

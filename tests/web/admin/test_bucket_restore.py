@@ -8,6 +8,7 @@ import random
 import pytest
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PUBLIC_ACCESS_BLOCK, Block
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
@@ -144,6 +145,27 @@ async def test_keys_that_cannot_be_restored_are_reported(bucket):
     big, secret = job["failures"]
     assert counts(job) == (1, 0, 0, 2) and list(await bucket.state()) == [b"small"]
     assert "1000 bytes" in big["reason"] and "SSE-C" in secret["reason"]
+
+
+@pytest.mark.parametrize(
+    ("acl", "blocked", "expected"),
+    [
+        ("private", True, "private"),
+        ("public-read", False, "public-read"),
+        ("public-read", True, None),
+    ],
+)
+async def test_a_copy_keeps_the_acl_unless_it_is_blocked(bucket, lone, acl, blocked, expected):
+    await bucket.put(b"k", b"old")
+    await lone.objects.set_attribute(bucket.id, b"k", None, ACL_ATTRIBUTE, acl)
+    then = bucket.moment()
+    await bucket.put(b"k", b"new")
+    if blocked:
+        block = {PUBLIC_ACCESS_BLOCK: [Block.NEW_ACLS.value]}
+        await lone.context.buckets.set_documents(bucket.id, block)
+    assert counts(await bucket.restore(then)) == (1, 0, 0, 0)
+    assert (await lone.objects.head(bucket.id, b"k")).attributes.get(ACL_ATTRIBUTE) == expected
+    assert counts(await bucket.restore(then)) == (0, 0, 1, 0)
 
 
 async def test_impossible_restores_are_refused(bucket, lone):
