@@ -243,7 +243,7 @@ def parse_query(query: str) -> dict[str, str]:
             continue
         name_text, _, value_text = item.partition("=")
         name, value = decode_query_part(name_text), decode_query_part(value_text)
-        _check_utf8(name + value)
+        _check_utf8(name + b"=" + value)
         if name.decode() in parameters:
             raise S3Error(
                 "InvalidArgument",
