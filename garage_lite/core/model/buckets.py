@@ -96,7 +96,7 @@ class Bucket:
     policy: Lww[Any] = _UNSET
     """The bucket policy. See policy.py."""
     acl: Lww[Any] = _UNSET
-    """`PUBLIC_READ`, or None for a private bucket."""
+    """`public-read`, `authenticated-read`, or None for a private bucket."""
     documents: LwwMap[Any] = LwwMap()
     """Further settings by name. A row that has any cannot be read below feature level 2."""
 

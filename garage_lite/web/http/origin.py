@@ -33,7 +33,7 @@ class Environment:
         self.clock = clock
         self._trusts_unix = UNIX in trusted_proxies
         self._networks = [ip_network(t, strict=False) for t in trusted_proxies if t != UNIX]
-        self._of_connection = lru_cache(maxsize=32)(self._direct)
+        self._of_connection = lru_cache(maxsize=256)(self._direct)
         self._of_hop = lru_cache(maxsize=256)(self._hop)
 
     def origin(self, connection: Connection, header: Callable[[str], str | None]) -> Origin:
@@ -41,9 +41,8 @@ class Environment:
         transport = connection.transport
         if transport is None:
             raise ConnectionResetError("the client has closed the connection")
-        peer = transport.get_extra_info("peername")
-        host = peer[0] if isinstance(peer, tuple) else UNIX
-        direct, trusted = self._of_connection(host, transport.get_extra_info("sslcontext") is None)
+        info = transport.get_extra_info
+        direct, trusted = self._of_connection(info("peername"), info("sslcontext") is None)
         if not trusted:
             return direct
         address, secure = direct
@@ -57,8 +56,10 @@ class Environment:
             secure = scheme.rpartition(",")[2].strip().lower() == "https"
         return Origin(address, secure)
 
-    def _direct(self, host: str, is_plain: bool) -> tuple[Origin, bool]:
-        address, trusted = (None, self._trusts_unix) if host == UNIX else self._hop(host)
+    def _direct(self, peer: object, is_plain: bool) -> tuple[Origin, bool]:
+        address, trusted = (
+            self._of_hop(peer[0]) if isinstance(peer, tuple) else (None, self._trusts_unix)
+        )
         return Origin(address, not is_plain), trusted
 
     def _hop(self, text: str) -> tuple[str | None, bool]:

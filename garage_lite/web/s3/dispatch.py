@@ -7,7 +7,6 @@ resolve the bucket, check the permission, and only then check whether the operat
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
@@ -19,7 +18,7 @@ from garage_lite.web.s3.auth.permissions import (
     check_access,
     check_owner,
     denial,
-    must_hide_absence,
+    must_hide,
 )
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
@@ -49,7 +48,7 @@ from garage_lite.web.s3.handlers.access.objects import check_object
 from garage_lite.web.s3.handlers.encryption import bucket_default
 from garage_lite.web.s3.handlers.object_lock import operations as object_lock
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
     IMPLEMENTED,
     UNCONFIGURED,
@@ -207,34 +206,29 @@ async def _dispatch(
     handler = HANDLERS[operation.name]
     if operation.permission is _WRITE:
         notification.record_origin(request)
-    if request.by_policy or request.checks_object:
-        handler = partial(_handle_by_policy, handler)
-    if request.method not in _WITH_BODY or request.form is not None:
-        return await handler(context, request)
-    request.body = body = _body(request, stream, send_continue)
+    body = None
     try:
+        if request.checks_object:
+            await check_object(context, request)
+        if request.method in _WITH_BODY and request.form is None:
+            request.body = body = _body(request, stream, send_continue)
         return await handler(context, request)
+    except Exception as error:
+        if request.by_policy and must_hide(request, error):
+            raise denial(request, action_of(request)) from error
+        raise
     finally:
-        body.close()
+        if body is not None:
+            body.close()
 
 
-async def _handle_by_policy(
-    handler: Handler, context: S3Context, request: S3Request
-) -> HttpResponse:
-    """Call the handler of a request that the key's permissions do not decide alone."""
-    if request.is_anonymous and any(name.startswith("response-") for name in request.query):
+def _check_overrides(request: S3Request) -> None:
+    """Reject response-* overrides, which only signed requests may use. Raises S3Error."""
+    if any(name.startswith("response-") for name in request.query):
         raise S3Error(
             "InvalidRequest",
             "Request specific response headers cannot be used for anonymous GET requests.",
         )
-    try:
-        if request.checks_object:
-            await check_object(context, request)
-        return await handler(context, request)
-    except Exception as error:
-        if as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion") and must_hide_absence(request):
-            raise denial(request, action_of(request)) from error
-        raise
 
 
 def _check_layout(context: S3Context) -> None:
@@ -313,9 +307,11 @@ def authorize(context: S3Context, request: S3Request) -> None:
     assert request.bucket_name is not None
     key_id = request.verified.key.id
     request.bucket = bucket = context.directory.resolve(request.bucket_name, key_id)
-    is_plain = bucket.policy.value is None and not bucket.documents.entries
-    if not is_plain or not (bucket.keys.get(key_id) or 0) & BITS[right]:
-        check_access(request)
+    granted = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
+    if not granted or bucket.policy.value is not None or bucket.documents.entries:
+        check_access(request, bucket, key_id, granted)
+        if request.query and request.is_anonymous:
+            _check_overrides(request)
         if request.operation.name in acl.CREATES_OBJECT:
             acl.check_upload(request)
     if _EXPECTED_OWNER in request.headers:

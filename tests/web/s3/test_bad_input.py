@@ -269,7 +269,7 @@ async def test_bad_arguments(w: S3World) -> None:
         query = f"partNumber={number}&uploadId={'0' * 32}"
         answer = await w.call("PUT", "/bucket/k", query, body=b"x")
         assert answer.code == "InvalidArgument"
-    assert (await w.call("DELETE", "/bucket", "encryption=")).code == "NotImplemented"
+    assert (await w.call("DELETE", "/bucket", "replication=")).code == "NotImplemented"
     assert (await w.call("DELETE", "/bucket/k", "acl=")).code == "MethodNotAllowed"
 
 

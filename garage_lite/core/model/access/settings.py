@@ -23,6 +23,8 @@ OWNERSHIP: Final = "ownership"
 ACL_ATTRIBUTE: Final = "acl"
 """Name of the version attribute that holds `PRIVATE` or `PUBLIC_READ`."""
 PRIVATE: Final = "private"
+AUTHENTICATED_READ: Final = "authenticated-read"
+"""The canned ACL that lets every access key list a bucket."""
 
 _DENY_ALL: Final = Policy([Statement(True, True, frozenset(), actions.ALL, True, Patterns("*"))])
 _PUBLIC_ACTIONS: Final = frozenset([actions.GET_OBJECT, actions.LIST_BUCKET, actions.GET_LOCATION])
@@ -64,10 +66,10 @@ def has_public_objects(bucket: Bucket) -> bool:
     return has_object_acls(bucket) and not blocks(bucket, Block.ACLS)
 
 
-def is_listed_by_acl(bucket: Bucket) -> bool:
-    """Return whether the bucket's ACL lets everyone list it."""
+def is_listed_by_acl(bucket: Bucket, *, signed: bool = True) -> bool:
+    """Return whether the bucket's ACL lets any key, or else an unsigned request, list it."""
     return (
-        bucket.acl.value == PUBLIC_READ
+        (bucket.acl.value == PUBLIC_READ or (signed and bucket.acl.value == AUTHENTICATED_READ))
         and not blocks(bucket, Block.ACLS)
         and bucket.documents.get(OWNERSHIP) != Ownership.ENFORCED
     )
@@ -112,7 +114,7 @@ def policy_of(bucket: Bucket) -> Policy | None:
 
 def is_restricted(bucket: Bucket, policy: Policy) -> bool:
     """Return whether the public access block suspends the Allow statements for everyone."""
-    return policy.is_public and bool(bucket.documents.entries) and blocks(bucket, Block.POLICY)
+    return policy.is_public and blocks(bucket, Block.POLICY)
 
 
 def permits(
@@ -125,11 +127,7 @@ def permits(
     policy = policy_of(bucket)
     if policy is None:
         return granted
-    if policy.denies(action, key_id, key, facts):
-        return False
-    return granted or policy.allows(
-        action, key_id, key, facts, public=not is_restricted(bucket, policy)
-    )
+    return policy.permits(action, key_id, key, facts, granted, is_restricted(bucket, policy))
 
 
 def names_key(bucket: Bucket, key_id: str) -> bool:

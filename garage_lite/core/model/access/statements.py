@@ -49,6 +49,7 @@ class Policy:
     __slots__ = (
         "_allows",
         "_denies",
+        "has_conditions",
         "is_public",
         "statements",
         "tests_existing_tags",
@@ -59,6 +60,7 @@ class Policy:
         self.statements = tuple(statements)
         self._denies = _by_action(each for each in statements if each.deny)
         self._allows = _by_action(each for each in statements if not each.deny)
+        self.has_conditions = any(each.conditions for each in statements)
         self.is_public = any(each.is_public for each in statements)
         self.tests_existing_tags = self._actions_testing(EXISTING_TAG)
         """The actions whose outcome depends on the tags of the stored object."""
@@ -77,19 +79,27 @@ class Policy:
         """Return whether an Allow statement covers the action and key, under some condition."""
         return any(each.everyone or key_id in each.key_ids for each in self._allows.get(action, ()))
 
-    def denies(self, action: str, key_id: str, key: str | None, facts: Facts) -> bool:
-        """Return whether a Deny statement matches."""
+    def permits(
+        self,
+        action: str,
+        key_id: str,
+        key: str | None,
+        facts: Facts,
+        granted: bool,
+        restricted: bool,
+    ) -> bool:
+        """Return whether no Deny matches, and the action is `granted` or an Allow matches.
+
+        If `restricted`, the Allow statements for everyone do not count.
+        """
         for each in self._denies.get(action, ()):
             if (key_id in each.key_ids) != each.everyone and each.applies(key, facts):
-                return True
-        return False
-
-    def allows(
-        self, action: str, key_id: str, key: str | None, facts: Facts, *, public: bool = True
-    ) -> bool:
-        """Return whether an Allow statement matches. Those for everyone count only if `public`."""
+                return False
+        if granted:
+            return True
         for each in self._allows.get(action, ()):
-            if (public if each.everyone else key_id in each.key_ids) and each.applies(key, facts):
+            named = not restricted if each.everyone else key_id in each.key_ids
+            if named and each.applies(key, facts):
                 return True
         return False
 

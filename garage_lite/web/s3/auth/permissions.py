@@ -10,9 +10,11 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, ON_EXISTING_OBJECTS
-from garage_lite.core.model.access.conditions import PREFIX
+from garage_lite.core.model.access.conditions import PREFIX, no_facts
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
+    Block,
+    blocks,
     has_object_acls,
     has_public_objects,
     is_listed_by_acl,
@@ -25,8 +27,10 @@ from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import Tags
 from garage_lite.web.s3.auth.actions import ACTIONS, VERSIONED, versioned
 from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.protocol.errors import as_s3_error
 from garage_lite.web.s3.protocol.operations import OPERATIONS, RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.signature import ANONYMOUS
 
 BITS: Final = {
     RequiredPermission.READ: int(Permission.READ),
@@ -50,6 +54,7 @@ _NEEDED_WITH_ACLS: Final = {
     **dict.fromkeys(["s3:PutObjectAcl", "s3:PutObjectVersionAcl"], _READ | _WRITE),
 }
 """Permissions that also grant an action if ACLs are on. An application's key is rarely an owner."""
+_GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *_NEEDED_WITH_ACLS])
 _REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
 _NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
 _SPECIAL: Final = _NEEDS_KEY | {"DeleteObjects", "PostObject", "PutObjectTagging"}
@@ -86,7 +91,7 @@ def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:
         return True
     if action in _NEEDED_WITH_ACLS:
         return has_object_acls(bucket) and not _NEEDED_WITH_ACLS[action] & ~bits
-    return action == LIST_BUCKET and is_listed_by_acl(bucket)
+    return action == LIST_BUCKET and is_listed_by_acl(bucket, signed=key_id != ANONYMOUS.key.id)
 
 
 def is_allowed(request: S3Request, action: str, key: bytes, version_id: str | None = None) -> bool:
@@ -102,28 +107,34 @@ def is_allowed(request: S3Request, action: str, key: bytes, version_id: str | No
     return permits(bucket, action, key_id, key.decode(), facts.get, granted=granted)
 
 
-def check_access(request: S3Request) -> None:
+def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool) -> None:
     """Authorize a request on its bucket. Raises AccessDenied.
 
-    Sets `by_policy` if the key's permissions are not what allows the request, and `checks_object`
-    if the decision needs the stored object.
+    `granted` tells whether the key has the operation's permission. Sets `by_policy` if that is not
+    what allows the request, and `checks_object` if the decision needs the stored object.
     """
-    name, bucket, key_id = request.operation.name, request.bucket, request.verified.key.id
+    name = request.operation.name
     action = ACTIONS[name]
     if request.query:
         action = versioned(action, request.query.get("versionId"))
-    granted = is_granted(bucket, key_id, action)
+    if not granted and action in _GRANTED_BY_ACLS:
+        granted = is_granted(bucket, key_id, action)
     request.by_policy = not granted
     if name in _SPECIAL and _needs_no_decision_here(request, action, granted):
         return
     policy = policy_of(bucket)
-    tested = action in _ALSO_READS or (policy is not None and action in policy.tests_existing_tags)
-    if tested and (granted or (policy is not None and policy.mentions(action, key_id))):
-        request.checks_object = True
-        return
-    key = request.key.decode() if request.key else None
-    if permits(bucket, action, key_id, key, RequestFacts(request).get, granted=granted):
-        return
+    if policy is None:
+        if granted:
+            return
+    elif action in policy.tests_existing_tags or action in _ALSO_READS:
+        if granted or policy.mentions(action, key_id):
+            request.checks_object = True
+            return
+    else:
+        facts = RequestFacts(request).get if policy.has_conditions else no_facts
+        restricted = policy.is_public and blocks(bucket, Block.POLICY)
+        if policy.permits(action, key_id, request.key.decode() or None, facts, granted, restricted):
+            return
     if action != GET_OBJECT or not (has_public_objects(bucket) or may_list_key(request, bucket)):
         raise denial(request, action)
     request.checks_object = True
@@ -204,10 +215,10 @@ def may_list_key(request: S3Request, bucket: Bucket, key: bytes | None = None) -
     return permits(bucket, LIST_BUCKET, request.key_id, None, facts.get, granted=granted)
 
 
-def must_hide_absence(request: S3Request) -> bool:
-    """Return whether a missing object must be reported as AccessDenied."""
+def must_hide(request: S3Request, error: Exception) -> bool:
+    """Return whether the error would reveal a missing object to a requester who may not list."""
     return (
-        request.by_policy
+        as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
         and ACTIONS[request.operation.name] in ON_EXISTING_OBJECTS
         and not may_list_key(request, request.bucket)
     )

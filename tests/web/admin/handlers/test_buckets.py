@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -188,7 +189,9 @@ async def test_rules_are_set_shown_and_taken_away(lone: Lone) -> None:
 
 async def test_what_everybody_may_is_shown(lone: Lone) -> None:
     bucket = await lone.bucket()
-    policy = {"text": "{}", "read": ["open/*"], "list": [None]}
+    statement = {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:ListBucket"]}
+    statement["Resource"] = ["arn:aws:s3:::former-name", "arn:aws:s3:::former-name/open/*"]
+    policy = {"text": json.dumps({"Statement": statement}), "read": ["open/*"], "list": [None]}
     await lone.context.buckets.configure(BucketId(bytes.fromhex(bucket)), {"policy": policy})
     shown = await lone.do("GetBucketInfo", {"id": bucket})
     assert shown["publicAccess"] == {"read": ["open/*"], "list": ["*"]}

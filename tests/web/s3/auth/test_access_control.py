@@ -271,3 +271,11 @@ async def test_older_nodes_only_allow_the_policies_that_they_enforce(w):
     with pytest.raises(NotAllowedHere):
         await access.set_public_access_block(bucket, [])
     assert (await w.visit("/a/1")).status == 200
+
+
+async def test_authenticated_read_lets_only_keys_list(w):
+    acl = {"x-amz-acl": "authenticated-read"}
+    assert (await w.call("PUT", "/bucket", "acl=", body=b"", headers=acl)).status == 200
+    assert b"AuthenticatedUsers" in (await w.call("GET", "/bucket", "acl=")).body
+    answers = [await w.as_guest("GET", ""), await w.as_guest("GET", "/a/1"), await w.visit("")]
+    assert [answer.status for answer in answers] == [200, 403, 403]

@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, KeyIsDeleted
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
+    AUTHENTICATED_READ,
     OWNERSHIP,
     PRIVATE,
     Block,
@@ -22,6 +23,7 @@ from garage_lite.core.model.access.settings import (
 )
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.policy import PUBLIC_READ
+from garage_lite.core.wire.features import Feature
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import denial, is_allowed
@@ -37,16 +39,17 @@ CREATES_OBJECT: Final = frozenset(
     ["PutObject", "PostObject", "CopyObject", "CreateMultipartUpload"]
 )
 _OWNER_CONTROLS: Final = "bucket-owner-full-control"
-_PUBLIC: Final = frozenset([PUBLIC_READ, "public-read-write", "authenticated-read"])
+_PUBLIC: Final = frozenset([PUBLIC_READ, "public-read-write", AUTHENTICATED_READ])
 _STORED_AS: Final = {
     PUBLIC_READ: PUBLIC_READ,
     **dict.fromkeys([PRIVATE, "bucket-owner-read", _OWNER_CONTROLS], PRIVATE),
 }
 """The bucket's owner owns every object, so the ACLs that add only its rights equal `private`."""
 _GRANTS: Final = ((Permission.READ, "READ"), (Permission.WRITE, "WRITE"))
-_ALL_READ: Final = (
+_GROUPS: Final = {PUBLIC_READ: "AllUsers", AUTHENTICATED_READ: "AuthenticatedUsers"}
+_GROUP_READ: Final = (
     '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="Group">'
-    "<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee>"
+    "<URI>http://acs.amazonaws.com/groups/global/{}</URI></Grantee>"
     "<Permission>READ</Permission></Grant>"
 )
 
@@ -88,20 +91,23 @@ def _check_settings(bucket: Bucket, canned: str | None) -> None:
 def _unsupported() -> S3Error:
     return S3Error(
         "NotImplemented",
-        "Only the canned ACLs 'private' and 'public-read' are implemented. An object can be"
+        "Only the canned ACLs 'private' and 'public-read' are implemented, and"
+        " 'authenticated-read' on a bucket. An object can be"
         " 'public-read' only if the bucket's ownership controls switch ACLs on.",
         ("Header", "x-amz-acl"),
     )
 
 
 async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
-    """Set `private`, or `public-read`, which allows anyone to list the bucket."""
+    """Set `private`, or an ACL that allows anyone, or any key, to list the bucket."""
     canned = request.header("x-amz-acl")
     _check_settings(request.bucket, canned)
-    if canned not in (PRIVATE, PUBLIC_READ):
+    if canned != PRIVATE and canned not in _GROUPS:
         raise _unsupported()
     check_supported_headers(request.headers)
-    acl = canned if canned == PUBLIC_READ else None
+    if canned == AUTHENTICATED_READ:
+        context.require_feature(Feature.ACCESS_CONTROL)
+    acl = None if canned == PRIVATE else canned
     await context.buckets.configure(request.bucket.id, {"acl": acl})
     return HttpResponse()
 
@@ -132,12 +138,15 @@ async def get_object_acl(context: S3Context, request: S3Request) -> HttpResponse
         request.bucket.id, request.key, request.query.get("versionId") or None
     )
     is_public = version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
-    return _acl(context, request, is_public=is_public and has_public_objects(request.bucket))
+    return _acl(
+        context, request, PUBLIC_READ if is_public and has_public_objects(request.bucket) else None
+    )
 
 
 async def get_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
     """Return the permissions of the access keys and of the public as an ACL."""
-    return _acl(context, request, is_public=is_listed_by_acl(request.bucket))
+    bucket = request.bucket
+    return _acl(context, request, bucket.acl.value if is_listed_by_acl(bucket) else None)
 
 
 def _grants(bits: int) -> list[str]:
@@ -151,8 +160,8 @@ def _grants(bits: int) -> list[str]:
     return [grant for permission, grant in _GRANTS if bits & permission]
 
 
-def _acl(context: S3Context, request: S3Request, *, is_public: bool) -> HttpResponse:
-    grants, owners = [_ALL_READ] if is_public else [], []
+def _acl(context: S3Context, request: S3Request, canned: str | None) -> HttpResponse:
+    grants, owners = [_GROUP_READ.format(_GROUPS[canned])] if canned in _GROUPS else [], []
     for key_id, bits in request.bucket.keys.items():
         key = context.directory.key(key_id)
         name = key.name.value if key else ""
