@@ -82,6 +82,7 @@ def test_a_key_for_a_prefix(cli, node):
         assert "Give --read" in cli("bucket grant-prefix photos alice --key alice", 1)
         cli("bucket grant-prefix photos alice --key alice --write")
         assert " alice shared/\n" in cli("bucket grant-prefix photos shared/ --key alice --read")
+        assert "read-write photos alice/\nread photos shared/\n" in cli("key info alice")
 
         s3.put_object(**at, Key="alice/a", Body=b"x", ACL="private")
         s3.copy_object(**at, Key="alice/b", CopySource="photos/shared/a")

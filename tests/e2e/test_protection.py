@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import check_accessible, picture
+from tests.e2e.browser import NARROW, check_accessible, check_fits, picture
 from tests.e2e.client import Client
 
 
@@ -74,3 +76,45 @@ def test_presets(watched, node, client):
     expect(dialog).to_have_count(0)
     assert [key["access"] for key in info()["presetKeys"]] == ["vault"]
     assert info()["objectLock"]["defaultRetention"] == {"mode": "GOVERNANCE", "days": 14}
+
+    page.get_by_role("checkbox", name="Owner: shared-vault").check()
+    expect(page.get_by_text("give it more rights")).to_be_visible()
+    page.set_viewport_size(NARROW)
+    check_fits(page)
+    page.get_by_role("link", name="Settings").last.click()
+    expect(page.get_by_text("Remove old versions 14 days after")).to_be_visible()
+    page.goto(f"{node.url}/#/keys/{info()['presetKeys'][0]['accessKeyId']}")
+    expect(page.get_by_text("is a vault key")).to_be_visible()
+
+
+def test_policy(watched, node, client):
+    page, seen = watched
+    seen.tolerated = ["400 (Bad Request)"]
+    info = visit(page, node, client, "inbox", "access")
+    dialog, warning = page.get_by_role("dialog"), page.get_by_text("lets anyone write")
+
+    def save(text):
+        dialog.get_by_label("Policy as JSON").fill(text)
+        dialog.get_by_role("button", name="Save").click()
+
+    page.get_by_role("button", name="Edit the policy").click()
+    save('{\n"Statement": [,]}')
+    expect(dialog.get_by_role("alert")).to_contain_text("line 2, column 15")
+    expect(dialog.get_by_label("Policy as JSON")).to_have_value('{\n"Statement": [,]}')
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject"}
+    text = json.dumps({"Statement": statement | {"Resource": "arn:aws:s3:::inbox/<b>*"}})
+    save(text)
+    expect(warning).to_be_visible()
+    expect(page.locator("pre")).to_have_text(text)
+    page.get_by_role("checkbox", name="make single files public").check()
+    expect(page.get_by_text("Saved")).to_be_visible()
+    check_accessible(page)
+    picture(page, "policy")
+    page.get_by_role("checkbox", name="Block all public access").check()
+    expect(warning).to_have_count(0)
+    assert len(info()["publicAccessBlock"]) == 4 and info()["objectOwnership"] == "ObjectWriter"
+
+    page.get_by_role("button", name="Edit the policy").click()
+    expect(dialog.get_by_label("Policy as JSON")).to_have_value(text)
+    save("")
+    expect(page.get_by_text("This bucket has no policy.")).to_be_visible()

@@ -301,8 +301,8 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
     presets = bucket.get("presetKeys", [])
     if any(preset["accessKeyId"] == key["accessKeyId"] for preset in presets):
         print(
-            "Note: this key also has a preset on the bucket, which this command does not change."
-            " Revoke it with `garage-lite bucket remove-preset`.",
+            "Note: this key also has a preset on the bucket. Permissions add to the preset, and"
+            " `bucket deny` does not revoke it. Use `garage-lite bucket remove-preset` for that.",
             file=sys.stderr,
         )
 

@@ -170,6 +170,10 @@ def _print_key(key: dict[str, Any]) -> None:
         ("Can create buckets:", format_bool(key["permissions"].get("createBucket"))),
     ]
     print_table(rows)
+    if presets := key.get("presets"):
+        print("\n==== PRESETS FOR THIS KEY ====")
+        rows = [(each["access"], each["bucketName"], each["prefix"] or "") for each in presets]
+        print_table([("Access", "Bucket", "Prefix"), *rows])
     print("\n==== BUCKETS FOR THIS KEY ====")
     buckets: list[Row] = [("Permissions", "ID", "Global aliases", "Local aliases")]
     for bucket in key["buckets"]:

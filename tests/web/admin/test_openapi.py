@@ -262,6 +262,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     await answers.do("DenyBucketKey", right)
     who = {"bucketId": bucket, "accessKeyId": key}
     await answers.do("AllowBucketKeyPrefix", who | {"prefix": "a/"})
+    assert (await answers.do("GetKeyInfo", {"id": key}))["presets"]
     await answers.do("RemoveBucketKeyPreset", who)
     vault = await answers.do("CreateVault", {"globalAlias": "vault"})
     unlocked = {"bucketId": vault["bucket"]["id"], "removeDefaultRetention": True}

@@ -6,6 +6,8 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NoSuchAccessKey
+from garage_lite.core.model.access.presets import format_prefix, grants_of
+from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.web.admin.protocol.context import StoreContext
@@ -123,10 +125,27 @@ def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False
     }
     if show_secret:
         shown["secretAccessKey"] = key.secret
+    if presets := _presets_json(context, key):
+        shown["presets"] = presets
     return shown | {
         "permissions": {"createBucket": key.create_bucket.value},
         "buckets": [_bucket_json(bucket, key) for bucket in context.catalog.buckets_of(key.id)],
     }
+
+
+def _presets_json(context: StoreContext, key: AccessKey) -> list[dict[str, Any]]:
+    return [
+        {
+            "bucketId": bucket.id.hex(),
+            "bucketName": next((name for name, _ in bucket.aliases.items()), bucket.id.hex()[:16]),
+            "access": grant.access.value,
+            "prefix": format_prefix(grant.prefix) if grant.prefix else None,
+        }
+        for bucket in context.catalog.buckets()
+        if names_key(bucket, key.id)
+        for grant in grants_of(bucket)
+        if grant.key_id == key.id
+    ]
 
 
 def _bucket_json(bucket: Bucket, key: AccessKey) -> dict[str, Any]:

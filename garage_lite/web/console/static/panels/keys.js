@@ -38,10 +38,15 @@ function Keys() {
     ${made && html`<${NewKey} made=${made} close=${() => setMade(null)} />`}`;
 }
 
+function bucketNames(key) {
+  const names = [...new Set([...key.buckets.map(keyBucketName), ...(key.presets ?? []).map((preset) => preset.bucketName)])];
+  return names.slice(0, 3).join(", ") + (names.length > 3 ? " …" : "");
+}
+
 const Table = ({ keys }) => html`
   <div class="table" tabindex="0" role="region" aria-label=${t("keys.title")}><table>
     <thead><tr><th>${t("keys.name")}</th><th>${t("keys.buckets")}</th><th class="wide-only">${t("key.valid")}</th></tr></thead>
     <tbody>${keys.map((key) => html`<tr key=${key.accessKeyId}>
       <th scope="row"><a class="row-link" href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a><div class="soft small-text mono wide-only">${key.accessKeyId}</div></th>
-      <td>${key.buckets.length ? key.buckets.slice(0, 3).map(keyBucketName).join(", ") + (key.buckets.length > 3 ? " …" : "") : html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
+      <td>${bucketNames(key) || html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
       <td class="wide-only">${expiry(key)}</td></tr>`)}</tbody></table></div>`;

@@ -1,9 +1,14 @@
 // Shows a new access key with all the settings that an application needs.
 import { change, request } from "../api.js";
-import { t } from "../texts.js";
+import { sanitizeName, t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
 import { Copyable } from "./copy.js";
 import { Dialog } from "./dialog.js";
+
+const PRESETS = { read: "presets.reads", "read-write": "presets.writes", vault: "presets.vault_key" };
+
+/** Say what a preset lets its key do. */
+export const describePreset = ({ access, prefix }) => t(PRESETS[access], { prefix: sanitizeName(prefix ?? "") });
 
 /** Create an access key that can read and write the bucket. */
 export async function newKeyFor(bucketId, name) {

@@ -9,6 +9,7 @@ import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
 import { nameOf } from "./name.js";
+import { Policy, PublicAccess } from "./policy.js";
 import { Presets } from "./presets.js";
 
 const RIGHTS = ["read", "write", "owner"];
@@ -28,6 +29,8 @@ export function Tab({ bucket, reload }) {
       ? html`<${Matrix} all=${all} bucket=${bucket} reload=${reload} />`
       : html`<div class="card empty"><h2>${t("keys.none")}</h2><p>${t("keys.what")}</p></div>`}<//>
     ${keys.data && html`<${Presets} bucket=${bucket} keys=${keys.data} reload=${renew} />`}
+    <${Policy} bucket=${bucket} reload=${reload} />
+    <${PublicAccess} bucket=${bucket} reload=${reload} />
     ${made && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}`;
 }
 

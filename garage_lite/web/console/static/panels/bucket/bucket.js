@@ -7,6 +7,7 @@ import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 import { nameOf } from "./name.js";
+import { PublicWriteWarning } from "./policy.js";
 
 const TABS = {
   files: () => import("./files.js"),
@@ -23,6 +24,7 @@ export function Bucket({ id, tab, query }) {
       <a class="row back" href=${to("buckets")}><${Icon} name="back" />${t("shell.buckets")}</a>
       <div class="spread"><${Title}>${nameOf(bucket)}<//>
         <p class="soft">${t("bucket.holds", { n: bucket.objects, size: bytes(bucket.bytes) })}</p></div>
+      <${PublicWriteWarning} bucket=${bucket} />
       <nav class="tabs" aria-label=${nameOf(bucket)}>${Object.keys(TABS).map((name) => html`
         <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`)}</nav>
     </header>

@@ -17,7 +17,11 @@ export function describeRule(rule) {
   if (days) sentences.push(t(where ? "lifecycle.expire_in" : "lifecycle.expire", { n: days, where }));
   const uploads = rule.AbortIncompleteMultipartUpload?.DaysAfterInitiation;
   if (uploads) sentences.push(t("lifecycle.uploads", { n: uploads }));
-  const plain = (days ? 1 : 0) + (uploads ? 1 : 0);
+  // A rule for old versions is described only in its simplest form, which is that of a vault.
+  const { NoncurrentDays: old, NewerNoncurrentVersions: kept } = rule.NoncurrentVersionExpiration ?? {};
+  const isVault = Boolean(old && !kept && rule.Expiration?.ExpiredObjectDeleteMarker && !Object.values(rule.Filter ?? {}).some(Boolean));
+  if (isVault) sentences.push(t("presets.old_versions", { n: old }));
+  const plain = (days ? 1 : 0) + (uploads ? 1 : 0) + (isVault ? 2 : 0);
   const parts = ["Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload"].filter((name) => rule[name]);
   if (parts.length > plain || rule.Filter?.And) sentences.push(t("lifecycle.more"));
   return sentences.join(" ");

@@ -2,7 +2,8 @@
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { NewKey } from "../../parts/key.js";
+import { NewKey, describePreset } from "../../parts/key.js";
+import { Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
@@ -11,7 +12,6 @@ import { nameOf } from "./name.js";
 import { ModeChoice } from "./object-lock.js";
 
 const VAULT_DAYS = 30;
-const DESCRIPTIONS = { read: "presets.reads", "read-write": "presets.writes", vault: "presets.vault_key" };
 
 /** `keys` are all access keys, and `reload()` fetches them and the bucket again. */
 export function Presets({ bucket, keys, reload }) {
@@ -19,7 +19,9 @@ export function Presets({ bucket, keys, reload }) {
   const [made, setMade] = useState(null);
   const [removing, setRemoving] = useState(null);
   const grants = bucket.presetKeys ?? [];
-  const describe = (grant) => t(DESCRIPTIONS[grant.access], { prefix: sanitizeName(grant.prefix ?? "") });
+  // A vault's policy denies what the read and write permissions would add, but an owner can remove it.
+  const isExtended = ({ accessKeyId, access }) => bucket.keys.some(({ accessKeyId: id, permissions }) =>
+    id === accessKeyId && (permissions.owner || (access !== "vault" && (permissions.read || permissions.write))));
   const done = async (key) => {
     await reload();
     if (key?.secretAccessKey) setMade(key);
@@ -33,7 +35,8 @@ export function Presets({ bucket, keys, reload }) {
   return html`
     <section class="card stack"><div><h2>${t("presets.title")}</h2><p class="hint">${t(named ? "presets.hint" : "presets.needs_name")}</p></div>
       ${grants.length > 0 && html`<ul class="names">${grants.map((grant) => html`<li key=${`${grant.accessKeyId} ${grant.prefix}`}>
-        <span><a href=${to("keys", grant.accessKeyId)}>${sanitizeName(grant.name)}</a> ${describe(grant)}</span>
+        <span><a href=${to("keys", grant.accessKeyId)}>${sanitizeName(grant.name)}</a> ${describePreset(grant)}
+          ${isExtended(grant) && html` <${Tag} kind="warn">${t("presets.extended")}<//>`}</span>
         <button class="button quiet small" aria-label=${t("presets.remove", { name: grant.name })} title=${t("remove")}
           onClick=${() => setRemoving(grant)}><${Icon} name="close" /></button></li>`)}</ul>`}
       <div class="actions">

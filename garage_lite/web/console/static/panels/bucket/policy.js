@@ -1,0 +1,65 @@
+// A bucket's policy, its public access block, and the switch for ACLs on objects.
+import { change, read, useQuery } from "../../api.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { Notice, QueryResult } from "../../parts/status.js";
+import { withToast } from "../../parts/toasts.js";
+import { t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+const BLOCK_SETTINGS = 4;
+
+/** A warning if the policy lets anyone write. Every tab of the bucket shows it. */
+export const PublicWriteWarning = ({ bucket }) =>
+  bucket.publicAccess?.write?.length > 0 && html`<${Notice} kind="warn">${t("policy.anyone_writes")}<//>`;
+
+export function Policy({ bucket, reload }) {
+  const fetchText = async () => (await read("GetBucketPolicy", { bucketId: bucket.id })).policy ?? "";
+  // A preset changes the policy, so the text is fetched again when the presets change.
+  const result = useQuery(fetchText, [JSON.stringify(bucket.presetKeys)], 30);
+  const [original, setOriginal] = useState(null);
+  const edit = () => withToast(async () => setOriginal(await fetchText()));
+  const submit = async ({ policy }) => {
+    if ((await fetchText()) !== original) throw new Error(t("policy.changed"));
+    if (policy.trim()) await change("SetBucketPolicy", { bucketId: bucket.id, policy });
+    else await change("DeleteBucketPolicy", { bucketId: bucket.id });
+    await Promise.all([reload(), result.reload()]);
+  };
+  return html`
+    <section class="card stack"><div><h2>${t("policy.title")}</h2><p class="hint">${t("policy.hint")}</p></div>
+      <${QueryResult} result=${result}>${(text) => text
+        ? html`<pre tabindex="0" role="region" aria-label=${t("policy.title")}>${text}</pre>` : html`<p>${t("policy.none")}</p>`}<//>
+      <div class="spread"><a href="/manual/access" target="_blank">${t("policy.manual")}</a>
+        <button class="button" onClick=${edit}>${t("policy.edit")}</button></div>
+      ${original !== null && html`<${FormDialog} title=${t("policy.edit")} action=${t("save")} wide close=${() => setOriginal(null)} submit=${submit}>
+        <${Field} label=${t("policy.text")} hint=${t("policy.text_hint")} name="policy">${(attributes) => html`
+          <textarea ...${attributes} class="mono" rows="16" spellcheck=${false} autocapitalize="none" defaultValue=${original} />`}<//><//>`}
+    </section>`;
+}
+
+export function PublicAccess({ bucket, reload }) {
+  const blocked = bucket.publicAccessBlock ?? [];
+  const isBlocked = blocked.length === BLOCK_SETTINGS;
+  const hasAcls = ["ObjectWriter", "BucketOwnerPreferred"].includes(bucket.objectOwnership);
+  const set = (operation) => async (enabled) => {
+    await change(operation, { bucketId: bucket.id, enabled });
+    await reload();
+  };
+  return html`
+    <section class="card stack"><h2>${t("policy.public")}</h2>
+      <${Switch} name="block" checked=${isBlocked} set=${set("SetBucketPublicAccessBlock")} />
+      ${blocked.length > 0 && !isBlocked && html`<${Notice}>${t("policy.partly_blocked", { names: blocked.join(", ") })}<//>`}
+      <${Switch} name="acls" checked=${hasAcls} set=${set("SetBucketObjectAcls")} />
+    </section>`;
+}
+
+/** A checkbox that saves at once. It shows the wanted state until the server has responded. */
+function Switch({ name, checked, set }) {
+  const [wanted, setWanted] = useState(null);
+  const toggle = async ({ target }) => {
+    setWanted(target.checked);
+    await withToast(() => set(target.checked), t("saved"));
+    setWanted(null);
+  };
+  return html`<label class="check"><input type="checkbox" checked=${wanted ?? checked} onChange=${toggle} />
+    <span><strong>${t(`policy.${name}`)}</strong><br /><span class="hint">${t(`policy.${name}_hint`)}</span></span></label>`;
+}
