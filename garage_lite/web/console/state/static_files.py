@@ -30,6 +30,8 @@ _TYPES: Final = {
     ".txt": "text/plain; charset=utf-8",
 }
 """The file types that are served. Other files, such as the list of vendored libraries, are not."""
+DEFERRED_TEXTS: Final = ("cluster_key.", "lock.", "policy.", "presets.", "rewind.")
+"""Prefixes of the texts that the first page does not need. They load with the other panels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +51,12 @@ def static_files() -> Mapping[str, StaticFile]:
         if path.is_file() and path.suffix in _TYPES
     }
     for language in LANGUAGES:
-        text = json.dumps(texts(language), ensure_ascii=False, separators=(",", ":"))
-        contents[f"texts/{language}.json"] = text.encode()
+        known = texts(language)
+        deferred = {key: text for key, text in known.items() if key.startswith(DEFERRED_TEXTS)}
+        first = {key: text for key, text in known.items() if key not in deferred}
+        for name, part in ((language, first), (f"{language}-panels", deferred)):
+            text = json.dumps(part, ensure_ascii=False, separators=(",", ":"))
+            contents[f"texts/{name}.json"] = text.encode()
     return {name: _file(name, content) for name, content in contents.items()}
 
 

@@ -2,12 +2,15 @@
 //
 // A panel module exports `Panel({parts, query})`, sets its title with <Title>, and is loaded on
 // first use.
+import { loadPanelTexts } from "./texts.js";
+
+const withTexts = async (module) => (await Promise.all([module, loadPanelTexts()]))[0];
 
 export const PANELS = {
   overview: { load: () => import("./panels/overview.js"), icon: "home" },
-  buckets: { load: () => import("./panels/buckets.js"), icon: "bucket" },
-  keys: { load: () => import("./panels/keys.js"), icon: "key" },
-  nodes: { load: () => import("./panels/nodes.js"), icon: "nodes" },
-  settings: { load: () => import("./panels/settings.js"), icon: "settings" },
+  buckets: { load: () => withTexts(import("./panels/buckets.js")), icon: "bucket" },
+  keys: { load: () => withTexts(import("./panels/keys.js")), icon: "key" },
+  nodes: { load: () => withTexts(import("./panels/nodes.js")), icon: "nodes" },
+  settings: { load: () => withTexts(import("./panels/settings.js")), icon: "settings" },
 };
 export const DEFAULT_PANEL = "overview";

@@ -26,12 +26,25 @@ export const currentLanguage = () => language;
 
 /** Load the texts of the language `name` and use them from now on. */
 export async function loadTexts(name) {
-  const response = await fetch(`/static/texts/${name}.json`);
-  if (!response.ok) throw new Error(`no texts: ${response.status}`);
-  texts = await response.json();
+  texts = await fetchTexts(name);
   language = name;
   plural = new Intl.PluralRules(name);
   document.documentElement.lang = name;
+}
+
+let hasPanelTexts = false;
+
+/** Add the texts that only the panels other than the overview use. */
+export async function loadPanelTexts() {
+  if (hasPanelTexts) return;
+  Object.assign(texts, await fetchTexts(`${language}-panels`));
+  hasPanelTexts = true;
+}
+
+async function fetchTexts(name) {
+  const response = await fetch(`/static/texts/${name}.json`);
+  if (!response.ok) throw new Error(`no texts: ${response.status}`);
+  return response.json();
 }
 
 /** Return whether there is a text for `key`. */
