@@ -29,10 +29,10 @@ export function ClusterKey() {
         <ul class="names">${keys.map((key) => html`<${Key} key=${key.id} info=${key} />`)}</ul>
         <p class="hint">${t("cluster_key.file", { file })} ${isOnDataDisk && t("cluster_key.on_data_disk")}</p>
         <div><button class="button" onClick=${() => setDialog("rotate")}>${t("cluster_key.rotate")}</button></div>`}
-      ${keys.some((key) => key.isMissing) && html`<div><button class="button primary" onClick=${() => setDialog("import")}>${t("cluster_key.import")}</button></div>`}`}<//>
+      ${keys.some((key) => key.isMissing) && html`<div><button class="button primary" onClick=${() => setDialog("restore")}>${t("cluster_key.import_title")}</button></div>`}`}<//>
     ${dialog === "rotate" && html`<${FormDialog} title=${t("cluster_key.rotate")} action=${t("cluster_key.rotate_action")} close=${close} submit=${rotate}>
       <p>${t("cluster_key.rotate_hint")}</p><//>`}
-    ${dialog === "import" && html`<${FormDialog} title=${t("cluster_key.import")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
+    ${dialog === "restore" && html`<${FormDialog} title=${t("cluster_key.import_title")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
       <${Field} label=${t("kit.title")} name="kit" type="file" accept=".txt,text/plain" required />
       <${Field} label=${t("kit.phrase")} name="phrase" required autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`}</section>`;
 }
