@@ -20,7 +20,9 @@ STATIC = Path(garage_lite.__file__).parent / "web" / "console" / "static"
 
 COMMENT = re.compile(r"^[ \t]*(?://[^\n]*|/\*.*?\*/)", re.M | re.S)
 """Only comments that start a line: elsewhere, `//` may be part of a string."""
-IMPORT_START = re.compile(r"""(?<![\w.$])import\s*[\w$({*"']|\bexport\s*(?:\*|\{[^}]*\}\s*from)""")
+IMPORT_START = re.compile(
+    r"""(?<![\w.$])import\b\s*[\w$({*"']|\bexport\s*(?:\*|\{[^}]*\}\s*from)"""
+)
 STATIC_IMPORT = re.compile(r'(?:(?:import|export)\s*\{([^}]*)\}\s*from|import)\s*"([^"]+)"')
 DYNAMIC_IMPORT = re.compile(r'import\("([^"]+)"\)')
 DESTRUCTURING = re.compile(r"\{([^{}]*)\}\s*=\s*await\s+\Z")
