@@ -54,6 +54,7 @@ fjall_block_cache_size = 1000
 disable_scrub = true
 use_local_tz = true
 log_requests = false
+trusted_proxies = ["127.0.0.1", "10.0.0.0/8", "unix"]
 lifecycle_day_seconds = 10
 block_size = "10M"
 block_ram_buffer_max = "256 MiB"

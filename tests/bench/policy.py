@@ -4,7 +4,7 @@
 
 Starts a node and reads a 1 KiB object over one connection, from buckets with different policies in
 turn. Reports the median of the node's CPU time per request, and the median ratio to the bucket
-without a policy in the same round. Linux only.
+without a policy in the same round. `control` has no policy either, and shows the noise. Linux only.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from contextlib import redirect_stdout
 from http.client import HTTPConnection
 from io import StringIO
 from pathlib import Path
+from random import Random
 from statistics import median
 
 from botocore.auth import S3SigV4Auth
@@ -25,7 +26,7 @@ from garage_lite.cli import main as cli
 from tests.process import REGION, NodeProcess
 
 KEY = Credentials("GK" + "1" * 24, "2" * 64)
-ROUNDS, REQUESTS = 60, 40
+ROUNDS, REQUESTS = 200, 30
 
 
 def policies():
@@ -33,7 +34,12 @@ def policies():
     allow = {"Effect": "Allow", "Principal": KEY.access_key, "Action": "s3:*Object"}
     outside = {"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}
     deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Condition": outside}
-    return {"none": ([], True), "prefix": ([allow], False), "address": ([deny], True)}
+    return {
+        "none": ([], True),
+        "control": ([], True),
+        "prefix": ([allow], False),
+        "address": ([deny], True),
+    }
 
 
 def prepare(node):
@@ -80,8 +86,9 @@ def measure(node):
     with redirect_stdout(StringIO()):
         connection = prepare(node)
     costs = {name: [] for name in policies()}
+    order = Random(0)
     for _ in range(ROUNDS):
-        for name, found in costs.items():
+        for name, found in order.sample(list(costs.items()), len(costs)):
             request, before = signed(node, "GET", name), cpu_ns(node)
             for _ in range(REQUESTS):
                 send(connection, request)
