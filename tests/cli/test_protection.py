@@ -94,6 +94,7 @@ def test_a_key_for_a_prefix(cli, node):
             denied(s3.list_objects_v2, **at, **prefix)
             denied(s3.list_object_versions, **at, **prefix)
         denied(s3.list_multipart_uploads, **at)
+        s3.head_bucket(**at)
         denied(s3.put_object, **at, Key="shared/b", Body=b"x")
         result = s3.delete_objects(
             **at, Delete={"Objects": [{"Key": "alice/b"}, {"Key": "shared/a"}]}
@@ -107,6 +108,7 @@ def test_a_key_for_a_prefix(cli, node):
         s3.head_object(**at, Key="alice/a")
         assert "PRESET" not in cli("bucket remove-preset photos --key alice")
         denied(s3.get_object, **at, Key="alice/a")
+        denied(s3.head_bucket, **at)
 
 
 @pytest.mark.parametrize("extra", ["", "--read --write"])

@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, ON_EXISTING_OBJECTS
 from garage_lite.core.model.access.conditions import PREFIX, no_facts
+from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
     Block,
@@ -18,6 +19,7 @@ from garage_lite.core.model.access.settings import (
     has_object_acls,
     has_public_objects,
     is_listed_by_acl,
+    names_key,
     permits,
     policy_of,
 )
@@ -135,9 +137,24 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
         restricted = policy.is_public and blocks(bucket, Block.POLICY)
         if policy.permits(action, key_id, request.key.decode() or None, facts, granted, restricted):
             return
+    if name == "HeadBucket" and _may_head_by_preset(request, bucket, key_id):
+        return
     if action != GET_OBJECT or not (has_public_objects(bucket) or may_list_key(request, bucket)):
         raise denial(request, action)
     request.checks_object = True
+
+
+def _may_head_by_preset(request: S3Request, bucket: Bucket, key_id: str) -> bool:
+    """Return whether the key has a preset on the bucket, and no statement denies HeadBucket.
+
+    A policy cannot allow HeadBucket without allowing a listing of the whole bucket, but `restic
+    init` needs it. It reveals no more than GetBucketLocation, which every preset allows.
+    """
+    return (
+        names_key(bucket, key_id)
+        and any(grant.key_id == key_id for grant in grants_of(bucket))
+        and permits(bucket, LIST_BUCKET, key_id, None, RequestFacts(request).get, granted=True)
+    )
 
 
 def _needs_no_decision_here(request: S3Request, action: str, granted: bool) -> bool:
