@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from garage_lite.core.model.access.actions import GET_OBJECT
 from garage_lite.core.model.access.conditions import EXISTING_TAG, REQUEST_TAG, Condition, Facts
 from garage_lite.core.model.access.wildcard import Patterns
 
@@ -51,6 +52,7 @@ class Policy:
         "_denies",
         "has_conditions",
         "is_public",
+        "readable_prefixes",
         "statements",
         "tests_existing_tags",
         "tests_request_tags",
@@ -62,10 +64,22 @@ class Policy:
         self._allows = _by_action(each for each in statements if not each.deny)
         self.has_conditions = any(each.conditions for each in statements)
         self.is_public = any(each.is_public for each in statements)
+        self.readable_prefixes = self._readable_prefixes()
+        """By access key, prefixes under which GetObject is allowed whatever the request says."""
         self.tests_existing_tags = self._actions_testing(EXISTING_TAG)
         """The actions whose outcome depends on the tags of the stored object."""
         self.tests_request_tags = self._actions_testing(REQUEST_TAG.removesuffix("/"))
         """The actions whose outcome depends on the tags in the request."""
+
+    def _readable_prefixes(self) -> dict[str, tuple[str, ...]]:
+        found: dict[str, tuple[str, ...]] = {}
+        if GET_OBJECT in self._denies:
+            return found
+        for each in self._allows.get(GET_OBJECT, ()):
+            if not each.conditions and not each.not_resource:
+                for key_id in each.key_ids:
+                    found[key_id] = found.get(key_id, ()) + each.objects.prefixes
+        return found
 
     def _actions_testing(self, prefix: str) -> frozenset[str]:
         return frozenset(

@@ -12,18 +12,18 @@ from collections.abc import Iterable
 class Patterns:
     """A set of patterns. Literal names and plain prefixes are each matched in a single call."""
 
-    __slots__ = ("_exact", "_others", "_prefixes", "texts")
+    __slots__ = ("_exact", "_others", "prefixes", "texts")
 
     def __init__(self, patterns: Iterable[str]) -> None:
         self.texts = tuple(patterns)
         simple = [text for text in self.texts if is_simple(text)]
         self._exact = frozenset(text for text in simple if not text.endswith("*"))
-        self._prefixes = tuple(text[:-1] for text in simple if text.endswith("*"))
+        self.prefixes = tuple(text[:-1] for text in simple if text.endswith("*"))
         self._others = tuple(text.split("*") for text in self.texts if not is_simple(text))
 
     def matches(self, text: str) -> bool:
         """Return whether any pattern matches the whole text."""
-        if text.startswith(self._prefixes) or text in self._exact:
+        if text.startswith(self.prefixes) or text in self._exact:
             return True
         for segments in self._others:  # noqa: SIM110 (a generator costs more than the match)
             if _matches(segments, text):

@@ -115,16 +115,20 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
     `granted` tells whether the key has the operation's permission. Sets `by_policy` if that is not
     what allows the request, and `checks_object` if the decision needs the stored object.
     """
-    name = request.operation.name
+    name, policy = request.operation.name, policy_of(bucket)
     action = ACTIONS[name]
     if request.query:
         action = versioned(action, request.query.get("versionId"))
+    elif action == GET_OBJECT and policy is not None:
+        prefixes = policy.readable_prefixes.get(key_id, ())
+        if request.key.decode().startswith(prefixes):
+            request.by_policy = not granted
+            return
     if not granted and action in _GRANTED_BY_ACLS:
         granted = is_granted(bucket, key_id, action)
     request.by_policy = not granted
     if name in _SPECIAL and _needs_no_decision_here(request, action, granted):
         return
-    policy = policy_of(bucket)
     if policy is None:
         if granted:
             return

@@ -279,3 +279,8 @@ async def test_authenticated_read_lets_only_keys_list(w):
     assert b"AuthenticatedUsers" in (await w.call("GET", "/bucket", "acl=")).body
     answers = [await w.as_guest("GET", ""), await w.as_guest("GET", "/a/1"), await w.visit("")]
     assert [answer.status for answer in answers] == [200, 403, 403]
+
+
+async def test_a_deny_overrides_a_key_s_prefix(w):
+    await w.set_policy(allow(w.guest.id, "s3:GetObject"), deny("*", "s3:GetObject", "/b/*"))
+    assert [(await w.as_guest("GET", key)).status for key in ("/a/1", "/b/1")] == [200, 403]
