@@ -6,6 +6,7 @@
 from pathlib import Path
 
 ROOT = Path(SPECPATH).parent
+OURS = "garage_lite"
 
 # Of the standard library and of our packages, what a node never imports. Some of it drags a
 # shared library along; frozenlist's C part would bring libstdc++ for a fallback that is as good.
@@ -40,7 +41,14 @@ analysis = Analysis(
 )
 # Before anything is appended: stripping a finished file would cut its archive off.
 options = {"name": "garage-lite", "console": True, "strip": True, "upx": False}
-modules = PYZ(analysis.pure)
+# Libraries are compiled as by `python -OO`, because their docstrings take over 1 MiB of a node's
+# memory. Our own modules keep theirs, from which errors take their messages, and their assertions.
+modules = PYZ(
+    [
+        (name, path, "PYMODULE-2" if kind == "PYMODULE" and not name.startswith(OURS) else kind)
+        for name, path, kind in analysis.pure
+    ]
+)
 one_file = EXE(modules, analysis.scripts, analysis.binaries, analysis.datas, **options)
 COLLECT(
     EXE(modules, analysis.scripts, exclude_binaries=True, **options),

@@ -239,6 +239,7 @@ async def serving(
         ):
             gc.collect()
             gc.freeze()
+            give_back_free_memory()
             log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
             yield node
 
