@@ -278,7 +278,7 @@ def test_buckets(s3: Any, site: Site, bucket: str) -> None:
         s3.delete_bucket(Bucket=bucket)
     assert status_and_code(caught) == (409, "BucketNotEmpty")
     with pytest.raises(ClientError) as caught:
-        s3.delete_bucket_encryption(Bucket=bucket)
+        s3.delete_bucket_replication(Bucket=bucket)
     assert status_and_code(caught) == (501, "NotImplemented")
 
 

@@ -36,8 +36,8 @@ def check_policy(data):
 
         for action in {action for each in policy.statements for action in sorted(each.actions)[:1]}:
             for key in (None, "a/b"):
-                policy.denies(action, KEY_ID, key, facts)
-                policy.allows(action, KEY_ID, key, facts)
+                allowed = policy.permits(action, KEY_ID, key, facts, False, False)
+                assert policy.permits(action, KEY_ID, key, facts, True, False) or not allowed
     return True
 
 

@@ -247,6 +247,7 @@ async def test_single_files_are_read_and_converted(tmp_path):
 
 
 async def test_the_storage_limit_counts_packs(tmp_path, holes):
+    slack = 4 * 4096  # ext4 allocates blocks for a file's extents whenever it writes the file back
     contents = [noise(seed, 100_000) for seed in range(20)]
     async with packed_blocks(FILES, tmp_path) as store:
         await put(store, *contents[:10])
@@ -254,7 +255,7 @@ async def test_the_storage_limit_counts_packs(tmp_path, holes):
         async for _ in store.recount():
             pass
         await put(store, *contents[10:])
-        assert store.space.used_bytes == on_disk(tmp_path) > 2_000_000
+        assert 2_000_000 < store.space.used_bytes == pytest.approx(on_disk(tmp_path), abs=slack)
         await asyncio.gather(*(store.delete(named(one)) for one in contents[5:]))
         await maintain(store)
-        assert store.space.used_bytes == on_disk(tmp_path) < 600_000
+        assert 600_000 > store.space.used_bytes == pytest.approx(on_disk(tmp_path), abs=slack)
