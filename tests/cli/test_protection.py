@@ -132,6 +132,8 @@ def test_a_vault_key_destroys_nothing(cli, node, extra):
         for version in versions:
             denied(s3.delete_object, **at, **version, BypassGovernanceRetention=True)
         assert len(s3.delete_objects(**at, Delete={"Objects": versions})["Errors"]) == 3
+        with pytest.raises(ClientError, match=r"bucket policy .* s3:DeleteObjectVersion"):
+            s3.delete_object(**at, **new)
         denied(s3.put_object_legal_hold, **at, **new, LegalHold={"Status": "ON"})
         denied(s3.put_object_retention, **at, **new, Retention={}, BypassGovernanceRetention=True)
         denied(s3.put_object_tagging, **at, **new, Tagging={"TagSet": []})

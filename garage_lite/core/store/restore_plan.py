@@ -15,6 +15,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, Block, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import from_attributes
@@ -146,10 +147,16 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
             )
             found.append(RestoreWarning("lifecycle", message))
             break
-    if bucket.versioning.timestamp_us // 1000 > point.to_ms:
+    if _versioning_set_us(bucket) // 1000 > point.to_ms:
         message = (
-            "Versioning was last set after that time. If it was not enabled throughout, objects"
-            " that were overwritten or deleted in the meantime may be gone."
+            "Versioning or Object Lock was last set after that time. If versioning was not enabled"
+            " throughout, objects that were overwritten or deleted in the meantime may be gone."
         )
         found.append(RestoreWarning("versioning", message))
     return found
+
+
+def _versioning_set_us(bucket: Bucket) -> int:
+    """Object Lock gives versioning a timestamp that nothing can exceed, so its own is used."""
+    lock = bucket.documents.entries.get(LOCK_DOCUMENT)
+    return (bucket.versioning if lock is None else lock).timestamp_us

@@ -193,6 +193,9 @@ async def test_it_warns_where_versions_may_be_gone(bucket, lone):
     assert await warnings(old, "photos/") == await warnings(recent, "") == []
     await lone.context.buckets.set_versioning(bucket.id, Versioning.ENABLED)
     assert await warnings(recent, "") == ["versioning"]
+    await bucket.do("SetBucketObjectLock", {"bucketId": bucket.hex})
+    assert await warnings(recent, "") == ["versioning"]
+    assert await warnings(bucket.moment(), "") == [], "the lock was enabled before"
 
 
 async def test_a_running_restore_is_shared_and_can_be_stopped(bucket, lone, monkeypatch):

@@ -253,7 +253,9 @@ def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> Acc
     if is_granted(bucket, request.key_id, action):
         return AccessDenied(f"Access Denied. The bucket policy denies {action}.")
     policy = policy_of(bucket)
-    if policy is not None and policy.mentions(action, request.key_id):
+    if policy is not None and (
+        policy.mentions(action, request.key_id) or names_key(bucket, request.key_id)
+    ):
         return AccessDenied(f"Access Denied. The bucket policy does not allow this {action}.")
     needed = _NEEDED.get(action, _OWNER)
     return _no_permission(next(name for name, bit in BITS.items() if bit == needed))

@@ -107,6 +107,8 @@ async def test_acls_say_what_is_and_promise_nothing_else(w: S3World) -> None:
         public = {"x-amz-acl": "public-read-write"}
         refused = await w.call("PUT", path, "acl=", body=b"", headers=public)
         assert (refused.status, refused.code) == (501, "NotImplemented")
+        unknown = await w.call("PUT", path, "acl=", body=b"", headers={"x-amz-acl": "public-ready"})
+        assert (unknown.status, unknown.code) == (400, "InvalidArgument")
     assert (await w.call("GET", "/bucket/none", "acl=")).code == "NoSuchKey"
 
 

@@ -102,9 +102,9 @@ async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse
     """Set `private`, or an ACL that allows anyone, or any key, to list the bucket."""
     canned = request.header("x-amz-acl")
     _check_settings(request.bucket, canned)
+    check_supported_headers(request.headers)
     if canned != PRIVATE and canned not in _GROUPS:
         raise _unsupported()
-    check_supported_headers(request.headers)
     if canned == AUTHENTICATED_READ:
         context.require_feature(Feature.ACCESS_CONTROL)
     acl = None if canned == PRIVATE else canned
@@ -116,9 +116,9 @@ async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse
     bucket, canned = request.bucket, request.header("x-amz-acl")
     _check_settings(bucket, canned)
     acl, enabled = _STORED_AS.get(canned or ""), has_object_acls(bucket)
+    check_supported_headers(request.headers)
     if acl is None or (acl == PUBLIC_READ and not enabled):
         raise _unsupported()
-    check_supported_headers(request.headers)
     version_id = request.query.get("versionId") or None
     try:
         version = await context.objects.head(bucket.id, request.key, version_id)
