@@ -41,7 +41,7 @@ class Founder(Client):
 
         async def create(node: Node) -> None:
             verbs: Any = copy.copy(node.buckets)
-            verbs._new_bucket = lambda: Bucket(_id_of(value), node.storage.now_ms())
+            verbs._new_bucket = lambda _: Bucket(_id_of(value), node.storage.now_ms())
             try:
                 await verbs.create(global_alias=name)
             except BucketAlreadyExists as error:
