@@ -46,8 +46,8 @@ log = logging.getLogger("garage_lite.core.disk.block_files")
 T = TypeVar("T")
 
 LOOP_READ_BYTES_MAX: Final = 256 * KIB
-"""A cached block up to this size is read and verified on the event loop. That takes about 1 ms on a
-Raspberry Pi 4."""
+"""A cached block up to this size is read and verified on the event loop. That is estimated to take
+about 1 ms on a Raspberry Pi 4."""
 STARTUP_SCAN_BYTES: Final = 256 * MIB
 """How much of the packs is scanned before the node starts. A worker scans the rest."""
 _USAGE: Final = "pack usage"
