@@ -43,17 +43,22 @@ async def packed_blocks(
         await metadata.close()
 
 
+async def compact_once(store):
+    """Do one pass of the pack worker, and return whether it found garbage."""
+    async for _ in store.rescan.steps():
+        pass
+    await store.compaction.update_open_packs()
+    found = first = store.index.next_garbage(b"")
+    while found is not None:
+        async for _ in store.compaction.compact(*found):
+            pass
+        found = store.index.next_garbage(found[0])
+    return first is not None
+
+
 async def maintain(store):
     """Do what the pack worker does, until nothing is left to do."""
     for _ in range(20):
-        async for _ in store.rescan.steps():
-            pass
-        await store.compaction.update_open_packs()
-        found = store.index.next_garbage(b"")
-        if found is None:
+        if not await compact_once(store):
             return
-        while found is not None:
-            async for _ in store.compaction.compact(*found):
-                pass
-            found = store.index.next_garbage(found[0])
     raise AssertionError("compaction does not come to an end")

@@ -14,7 +14,7 @@ from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFile, LocalFiles
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
 from tests.core.blocks_on_disk import named, noise
-from tests.core.pack_world import maintain, packed_blocks
+from tests.core.pack_world import compact_once, maintain, packed_blocks
 
 FILES = LocalFiles()
 
@@ -117,10 +117,19 @@ async def test_reads_and_deletes_go_on_during_compaction(tmp_path, holes):
     async with packed_blocks(FILES, tmp_path, pack_bytes=300_000) as store:
         await put(store, *contents)
         await asyncio.gather(*(store.delete(named(one)) for one in contents[::3]))
-        compacting = asyncio.create_task(maintain(store))
-        for doomed in contents[1::3]:
-            await asyncio.gather(store.delete(named(doomed)), store.get_stored(named(contents[2])))
-        await compacting
+
+        async def delete_and_read():
+            for doomed in contents[1::3]:
+                await asyncio.gather(
+                    store.delete(named(doomed)), store.get_stored(named(contents[2]))
+                )
+
+        deleting = asyncio.create_task(delete_and_read())
+        while not deleting.done():  # each delete makes new garbage, so `maintain` might not end
+            await compact_once(store)
+            await asyncio.sleep(0)
+        await deleting
+        await maintain(store)
         await assert_stored(store, contents[2::3])
         assert len(await walk(store)) == 100 and not store.counts.corrupted
 
