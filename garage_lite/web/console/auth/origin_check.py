@@ -21,9 +21,21 @@ from urllib.parse import urlsplit
 
 SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 _PORTS: Final = {"http": ":80", "https": ":443"}
-_OWN_NAME: Final = re.compile(r"garage(-\d{1,3})?\.local")
-"""The names that a node announces on the local network. The number distinguishes additional
-nodes."""
+_DEFAULT_LABEL: Final = "garage"
+"""The name that a node announces on the local network, unless the machine's name starts with it."""
+_LOCAL_NAME: Final = re.compile(
+    r"([^.]+)\.(?:local|lan|home|home\.arpa|internal|localdomain|fritz\.box|[a-z0-9-]+\.ts\.net)"
+)
+"""A machine's name below a domain that mDNS, a home router or Tailscale assigns.
+
+DNS rebinding needs a name whose address the attacker sets. The first six domains do not exist in
+the public DNS. `fritz.box` belongs to the router's maker. Anyone can get a name below `ts.net`, but
+Tailscale sets its address. Dynamic DNS domains such as `myfritz.net` must not be added: their users
+set the address. Other devices on the network can register names with the router, so the first label
+must also be this machine's.
+"""
+_CONFLICT_NUMBER: Final = re.compile(r"-\d{1,3}\Z")
+"""What mDNS and Tailscale append to a name that is taken."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +69,10 @@ class OriginCheck:
         """`names` are the machine's hostnames. `public_url` is the console's URL behind a reverse
         proxy."""
         self.names = {"localhost"}
-        """The accepted hostnames. More can be added while the node runs."""
+        """The hostnames that are accepted as they are."""
+        self._labels = {_DEFAULT_LABEL}
         for name in names:
+            self._labels.add(name.lower().partition(".")[0])
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
         self._public = None if public_url is None else _origin(public_url)
 
@@ -93,8 +107,11 @@ class OriginCheck:
         return origin
 
     def _is_own_host(self, name: str) -> bool:
-        if name in self.names or _OWN_NAME.fullmatch(name):
+        name = name.removesuffix(".")
+        if name in self.names:
             return True
+        if local := _LOCAL_NAME.fullmatch(name):
+            return not self._labels.isdisjoint((local[1], _CONFLICT_NUMBER.sub("", local[1])))
         try:
             ip_address(name)
         except ValueError:

@@ -33,6 +33,34 @@ def test_foreign_names(host: str) -> None:
     assert status(host) == 421
 
 
+@pytest.mark.parametrize(
+    "domain",
+    ["local", "lan", "lan.", "home", "home.arpa", "fritz.box", "localdomain", "internal",
+     "tail1a2b.ts.net"],
+)  # fmt: skip
+def test_local_domains_are_accepted_with_the_machines_name_only(domain: str) -> None:
+    for label in ("pi4", "PI4-2", "garage", "garage-12"):
+        host = f"{label}.{domain}:3903"
+        assert status(host, f"http://{host}", "POST", marked=True) == 200
+        assert status(host, f"http://{label}.{domain}:3902") == 403
+    for label in ("evil", "pi4-evil", "pi4.evil.example", "blog.pi4.x", "pi4-2-2", ""):
+        assert status(f"{label}.{domain}") == 421
+
+
+@pytest.mark.parametrize(
+    "host",
+    ["pi4.lan.evil.example", "pi4.box", "pi4.evil.box", "pi4.myfritz.net", "pi4.evilts.net",
+     "pi4.ts.net", "pi4.arpa", "pi4.homes", "pi4.duckdns.org", "pi4.fritzxbox"],
+)  # fmt: skip
+def test_domains_that_an_outsider_can_register_are_refused(host: str) -> None:
+    assert status(host) == 421
+
+
+def test_the_mdns_name_after_a_conflict_is_accepted() -> None:
+    guard = OriginCheck(["garage-attic.example.org"])
+    assert guard.rejection(RequestOrigin("GET", "garage-attic-2.local", None)) is None
+
+
 def test_only_own_pages_may_change_something() -> None:
     json = {"content_type": "application/json; charset=utf-8"}
     own = "http://garage.local:3903"
