@@ -15,6 +15,7 @@ from typing import Final
 
 from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Permission
+from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.core.tasks import in_background
 from garage_lite.node import Node
 
@@ -67,6 +68,8 @@ async def _create(node: Node, bucket_name: str | None, key_id: str, secret: str)
     if node.directory.key(key_id) is None:
         await node.keys.import_key(key_id, secret, "default access key")
         await node.keys.allow_create_bucket(key_id, True)
+        if warning := weak_key_warning(key_id, secret):
+            log.warning("%s", warning)
     if bucket_name is None:
         return
     with contextlib.suppress(BucketAlreadyExists):

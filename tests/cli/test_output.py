@@ -201,6 +201,9 @@ def test_key_import_needs_a_yes(node: FakeNode, cli: Cli) -> None:
         "secretAccessKey": "secret",
         "name": "n",
     }
+    node.answers["ImportKey"] = key() | {"warning": "It is short."}
+    code, _, err = cli("key", "import", "--yes", "GKx", "secret")
+    assert (code, err) == (0, "Warning: It is short.\n")
 
 
 # --- buckets

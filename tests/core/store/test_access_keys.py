@@ -41,7 +41,7 @@ async def test_an_imported_key_is_as_given_and_never_replaced(office: Office) ->
     assert found is not None
     assert (found.secret, found.name.value) == ("s" * 16, "old one")
     with pytest.raises(InvalidArgument):
-        await office.keys.import_key("short", "s" * 16, "")
+        await office.keys.import_key("no", "s" * 16, "")
 
 
 async def test_a_key_is_renamed_allowed_and_expires(office: Office) -> None:

@@ -1,7 +1,7 @@
 """Naming rules for buckets and access keys. Pure: uses no rows and no clock.
 
-Bucket names follow AWS's "Bucket naming rules" for general purpose buckets. Access keys follow
-Garage 2.3, which allows importing keys from another store.
+Bucket names follow AWS's "Bucket naming rules" for general purpose buckets. Imported access keys
+may be as short as MinIO's.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from garage_lite.core.ports import Entropy
 
 _BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", re.ASCII)
 _IPV4: Final = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
-_KEY_ID: Final = re.compile(r"[A-Za-z0-9._-]{8,128}", re.ASCII)
-_SECRET: Final = re.compile(r"[!-~]{16,256}", re.ASCII)
+_KEY_ID: Final = re.compile(r"[A-Za-z0-9._@+-]{3,128}", re.ASCII)
+_ADVISED_ID_LENGTH: Final = 8
+_ADVISED_SECRET_LENGTH: Final = 16
 _RESERVED_SUFFIXES: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 _PUNYCODE: Final = "xn--"
 
@@ -48,12 +49,28 @@ def check_access_key(key_id: str, secret: str) -> None:
     the secret."""
     if not _KEY_ID.fullmatch(key_id):
         raise InvalidArgument(
-            "The access key id must have 8 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-'."
+            "The access key id must have 3 to 128 characters of A-Z, a-z, 0-9 and '._@+-'."
         )
-    if not _SECRET.fullmatch(secret):
+    if not (secret.isprintable() and secret == secret.strip() and 8 <= len(secret.encode()) <= 256):
         raise InvalidArgument(
-            "The secret key must have 16 to 256 visible ASCII characters without spaces."
+            "The secret key must have 8 to 256 printable characters, and no space at either end."
         )
+
+
+def weak_key_warning(key_id: str, secret: str) -> str | None:
+    """Return a warning if imported credentials are short. It never contains the secret."""
+    if len(secret) < _ADVISED_SECRET_LENGTH:
+        return (
+            f"The secret of the access key {key_id} has fewer than {_ADVISED_SECRET_LENGTH}"
+            " characters and may be guessed. Replace the key with one from `garage-lite key create`"
+            " before this server is reachable from the internet."
+        )
+    if len(key_id) < _ADVISED_ID_LENGTH:
+        return (
+            f"The access key id {key_id} is short and easy to guess. Make sure that its secret is"
+            " random, or replace the key with one from `garage-lite key create`."
+        )
+    return None
 
 
 def new_key_id(entropy: Entropy) -> str:

@@ -10,6 +10,7 @@ from garage_lite.core.model.access.presets import format_prefix, grants_of
 from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import (
@@ -85,7 +86,10 @@ async def import_key(context: StoreContext, fields: AdminFields) -> Any:
     name = fields.optional_text("name")
     fields.end()
     await context.keys.import_key(key_id, secret, "Imported key" if name is None else name)
-    return key_json(context, existing_key(context, key_id))
+    shown = key_json(context, existing_key(context, key_id))
+    if warning := weak_key_warning(key_id, secret):
+        shown["warning"] = warning
+    return shown
 
 
 async def update_key(context: StoreContext, fields: AdminFields) -> Any:

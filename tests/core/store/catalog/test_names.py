@@ -12,6 +12,7 @@ from garage_lite.core.store.catalog.names import (
     check_bucket_name,
     new_key_id,
     new_secret,
+    weak_key_warning,
 )
 
 
@@ -49,22 +50,42 @@ def test_the_message_says_which_rule() -> None:
         check_bucket_name("10.0.0.1")
 
 
-@pytest.mark.parametrize("key_id", ["GK" + "0" * 24, "minioadmin", "a.b_c-D9", "12345678"])
+@pytest.mark.parametrize(
+    "key_id", ["GK" + "0" * 24, "minioadmin", "a.b_c-D9", "abc", "me+s3@example.org"]
+)
 def test_good_key_ids(key_id: str) -> None:
     check_access_key(key_id, "s" * 16)
 
 
-@pytest.mark.parametrize("key_id", ["", "1234567", "has space", "has:colon", "é2345678", "a" * 129])
+@pytest.mark.parametrize(
+    "key_id", ["", "ab", "a/b", "has space", "has:colon", "é2345678", "a" * 129]
+)
 def test_bad_key_ids(key_id: str) -> None:
     with pytest.raises(InvalidArgument):
         check_access_key(key_id, "s" * 16)
 
 
-@pytest.mark.parametrize("secret", ["", "s" * 15, "s" * 15 + " ", "s" * 16 + "\n", "é" * 16])
+@pytest.mark.parametrize(
+    "secret", ["", "s" * 7, "s" * 15 + " ", "s" * 16 + "\n", "\udc80" * 16, "s" * 257]
+)
 def test_bad_secrets_are_refused_and_not_repeated(secret: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         check_access_key("GK123456", secret)
     assert not secret or secret not in caught.value.message
+
+
+@pytest.mark.parametrize(
+    "key_id, secret, subject",
+    [
+        ("minioadmin", "password", "secret"),
+        ("root", "clé très secrète du NAS", "access key id"),
+    ],
+)
+def test_short_credentials_are_accepted_with_a_warning(key_id, secret, subject) -> None:
+    check_access_key(key_id, secret)
+    warning = weak_key_warning(key_id, secret)
+    assert warning.startswith(f"The {subject}") and secret not in warning
+    assert weak_key_warning("GK123456", "s" * 16) is None
 
 
 def test_generated_keys_have_garages_form() -> None:

@@ -40,6 +40,8 @@ async def test_an_imported_key(lone: Lone) -> None:
     assert (again.status, again.code) == (409, "KeyAlreadyExists")
     bad = await lone.refused("ImportKey", {**body, "accessKeyId": "x"})
     assert bad.status == 400 and "ssss" not in bad.message
+    short = await lone.do("ImportKey", {"accessKeyId": "admin", "secretAccessKey": "password"})
+    assert "fewer than 16 characters" in short["warning"] and "warning" not in made
 
 
 async def test_a_key_changes(lone: Lone) -> None:

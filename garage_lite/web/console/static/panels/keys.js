@@ -3,7 +3,7 @@ import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
-import { QueryResult } from "../parts/status.js";
+import { Notice, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { sanitizeName, t } from "../texts.js";
@@ -19,15 +19,24 @@ function Keys() {
   const result = useQuery(() => read("ListKeysInfo"), []);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
+  const [importing, setImporting] = useState(false);
+  const [weak, setWeak] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("keys.create")}</button>`;
   const submit = async ({ name, days }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     setMade(await change("CreateKey", { name, expiration }));
     await result.reload();
   };
+  const importKey = async ({ name, id, secret }) => {
+    const key = await change("ImportKey", { name, accessKeyId: id.trim(), secretAccessKey: secret.trim() });
+    setWeak(key.warning ? key.accessKeyId : null);
+    await result.reload();
+  };
   return html`
     <${Title}>${t("shell.keys")}<//>
-    <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2>${result.data?.length > 0 && create}</div>
+    <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2><div class="row">
+      <button class="button" onClick=${() => setImporting(true)}>${t("key_import.title")}</button>${result.data?.length > 0 && create}</div></div>
+      ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
       <p class="soft">${t("keys.what")}</p>
       <${QueryResult} result=${result}>${(keys) => keys.length ? html`<${Table} keys=${keys} />`
         : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
@@ -35,6 +44,11 @@ function Keys() {
     ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
       <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
       <${Expires} /><//>`}
+    ${importing && html`<${FormDialog} title=${t("key_import.title")} action=${t("key_import.action")} close=${() => setImporting(false)} submit=${importKey}>
+      <p class="hint">${t("key_import.hint")}</p>
+      <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
+      <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
+      <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
     ${made && html`<${NewKey} made=${made} close=${() => setMade(null)} />`}`;
 }
 
