@@ -5,6 +5,7 @@ errors into responses.
     s3/          the S3 API
     k2v/         the K2V API
     site/        static websites served from buckets
+    transfer/    import from and mirroring to other S3 servers
     admin/       the Admin API
     console/     the web console and its setup wizard
     i18n         translated messages, loaded from locales/

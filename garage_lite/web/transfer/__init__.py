@@ -1,0 +1,6 @@
+"""Copies buckets between this cluster and other S3 servers.
+
+Nothing here is loaded until a node runs a transfer.
+
+    engine/     compares a source with a destination and copies the differences
+"""

@@ -1,0 +1,77 @@
+"""Saves the state of jobs, one JSON file for each.
+
+A file may contain credentials. It has mode 0600 and is replaced atomically.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.ports import Files
+
+log = logging.getLogger(__name__)
+
+_FILE_BYTES_MAX: Final = 8 * 1024 * 1024
+_SUFFIX: Final = ".json"
+
+
+class JobFiles:
+    """The jobs in one directory. Changes take effect in the order of the calls. All methods raise
+    OSError."""
+
+    def __init__(self, files: Files, directory: str) -> None:
+        self._files = files
+        self._directory = directory
+        self._lock = asyncio.Lock()
+
+    async def load(self) -> dict[str, Any]:
+        """Return the documents by name. A file that is not JSON is logged and left out."""
+        async with self._lock:
+            return await asyncio.to_thread(self._load)
+
+    async def save(self, name: str, document: Any) -> None:
+        """Replace a job's file. It is durable on return."""
+        content = json.dumps(document).encode()
+        await self._change(lambda: self._write(name + _SUFFIX, content))
+
+    async def remove(self, name: str) -> None:
+        await self._change(lambda: self._remove(name + _SUFFIX))
+
+    async def _change(self, change: Callable[[], None]) -> None:
+        async def in_turn() -> None:
+            async with self._lock:
+                await asyncio.to_thread(change)
+
+        # A canceled caller must not release the lock while the thread still writes.
+        await asyncio.shield(in_turn())
+
+    def _load(self) -> dict[str, Any]:
+        documents: dict[str, Any] = {}
+        if not self._files.exists(self._directory):
+            return documents
+        for name in self._files.names(self._directory):
+            path = f"{self._directory}/{name}"
+            if name.endswith(_SUFFIX + ".new"):
+                self._files.remove(path)
+            elif name.endswith(_SUFFIX):
+                content = read_whole(self._files, path, _FILE_BYTES_MAX) or b""
+                try:
+                    documents[name.removesuffix(_SUFFIX)] = json.loads(content)
+                except ValueError:
+                    log.error("%s is damaged and is ignored", path)
+        return documents
+
+    def _write(self, name: str, content: bytes) -> None:
+        if not self._files.exists(self._directory):
+            make_directory_durably(self._files, self._directory)
+        replace_whole(self._files, self._directory, name, content)
+
+    def _remove(self, name: str) -> None:
+        if self._files.exists(path := f"{self._directory}/{name}"):
+            self._files.remove(path)
+            self._files.sync_directory(self._directory)
