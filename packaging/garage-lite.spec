@@ -3,6 +3,7 @@
 # PyInstaller runs it with Analysis, PYZ, EXE, COLLECT and SPECPATH in scope; packaging/builders/freezing.py
 # calls it.
 
+import ast
 from pathlib import Path
 
 ROOT = Path(SPECPATH).parent
@@ -31,6 +32,24 @@ DATA = [
     if path.is_file() and {"static", "locales", "manual"} & set(path.relative_to(ROOT).parts)
 ]
 
+
+def modules_that_need_their_docstrings_or_assertions():
+    """Our modules with an assertion, or with an error class, whose docstring is its message."""
+    classes, found = [], set()
+    for path in (ROOT / OURS).rglob("*.py"):
+        name = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            if isinstance(node, ast.Assert) or getattr(node, "id", "") == "__debug__":
+                found.add(name)
+            elif isinstance(node, ast.ClassDef):
+                bases = {ast.unparse(base).rpartition(".")[2] for base in node.bases}
+                classes.append((name, node.name, bases))
+    errors = {"GarageLiteError"}
+    while subclasses := {name for _, name, bases in classes if bases & errors} - errors:
+        errors |= subclasses
+    return found | {module for module, name, _ in classes if name in errors}
+
+
 analysis = Analysis(
     [str(ROOT / "garage_lite" / "__main__.py")],
     pathex=[str(ROOT)],
@@ -41,17 +60,19 @@ analysis = Analysis(
 )
 # Before anything is appended: stripping a finished file would cut its archive off.
 options = {"name": "garage-lite", "console": True, "strip": True, "upx": False}
-# Libraries are compiled as by `python -OO`, because their docstrings take over 1 MiB of a node's
-# memory. Our own modules keep theirs, from which errors take their messages, and their assertions.
+# Where possible, modules are compiled as by `python -OO`: docstrings take 2 MiB of a node's memory.
+unoptimized = modules_that_need_their_docstrings_or_assertions()
 modules = PYZ(
     [
-        (name, path, "PYMODULE-2" if kind == "PYMODULE" and not name.startswith(OURS) else kind)
+        (name, path, "PYMODULE-2" if kind == "PYMODULE" and name not in unoptimized else kind)
         for name, path, kind in analysis.pure
     ]
 )
-one_file = EXE(modules, analysis.scripts, analysis.binaries, analysis.datas, **options)
+# Column numbers take 0.5 MiB, and tracebacks can't show them without the source.
+scripts = [*analysis.scripts, ("X no_debug_ranges", None, "OPTION")]
+one_file = EXE(modules, scripts, analysis.binaries, analysis.datas, **options)
 COLLECT(
-    EXE(modules, analysis.scripts, exclude_binaries=True, **options),
+    EXE(modules, scripts, exclude_binaries=True, **options),
     analysis.binaries,
     analysis.datas,
     **{**options, "name": "garage-lite-directory"},
