@@ -103,7 +103,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "systemd",
         "web.http.server",
     ),
-    "ssl": ("server.discovery", "web.http.tls"),
+    "ssl": ("server.discovery", "web.http.tls", "web.transfer.client.connection"),
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
     "threading": ("core.disk.block.usage", "core.disk.pack.appender", "core.executor"),

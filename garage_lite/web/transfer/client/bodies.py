@@ -1,0 +1,88 @@
+"""Streamed bodies. Both directions detect a wrong length and a peer that stalls."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterable, AsyncIterator
+from typing import Final
+
+import aiohttp
+from aiohttp.abc import AbstractStreamWriter
+
+from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.ports import Buffer
+from garage_lite.web.transfer.client.errors import Stalled, Truncated, Unreachable
+
+WRITE_BYTES: Final = 128 * 1024
+"""The most that is handed to the socket at once, so that a slow link is not taken for a stall."""
+
+
+class Upload(aiohttp.Payload):
+    """A request body of a known length that can be sent once.
+
+    If the chunks fail or have another length, the last byte is never sent, so the server stores
+    nothing.
+    """
+
+    _autoclose = True
+
+    def __init__(self, chunks: AsyncIterable[Buffer], length: int, host: str, stall_s: float):
+        super().__init__(chunks)
+        self._size = self._length = length
+        self._host = host
+        self._stall_s = stall_s
+        self._started = False
+        self.failure: Exception | None = None
+        """Why sending ended. aiohttp reports every such error as a connection error."""
+
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        raise TypeError("a streamed body has no text")
+
+    async def write(self, writer: AbstractStreamWriter) -> None:
+        if self._started:
+            # aiohttp repeats a PUT whose connection broke, but the chunks are used up.
+            self.failure = self.failure or Unreachable(f"{self._host} closed the connection.")
+            raise self.failure
+        self._started = True
+        async for piece in self._pieces():
+            try:
+                async with asyncio.timeout(self._stall_s):
+                    await writer.write(piece)
+            except TimeoutError:
+                self.failure = Stalled(f"{self._host} stopped accepting data.")
+                raise self.failure from None
+
+    async def _pieces(self) -> AsyncIterator[bytes]:
+        """Yield the content, and its end only after the chunks have ended without an error."""
+        left, last = self._length, b""
+        try:
+            async for chunk in self._value:
+                left -= len(chunk)
+                if left < 0:
+                    break
+                view = memoryview(chunk)
+                for start in range(0, len(view), WRITE_BYTES):
+                    piece = bytes(view[start : start + WRITE_BYTES])
+                    if left or start + WRITE_BYTES < len(view):
+                        yield piece
+                    else:
+                        last = piece
+            if left:
+                raise IncompleteBody(f"The content does not have {self._length} bytes.")
+        except Exception as error:
+            self.failure = error
+            raise
+        yield last
+
+
+async def read_chunks(response: aiohttp.ClientResponse, host: str) -> AsyncIterator[bytes]:
+    """Yield a response's body as it arrives. Raises Truncated or Stalled."""
+    received = 0
+    try:
+        while chunk := await response.content.readany():
+            received += len(chunk)
+            yield chunk
+    except TimeoutError as error:
+        raise Stalled(f"{host} stopped sending after {received} bytes of a response.") from error
+    except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+        raise Truncated(f"The response of {host} was cut off after {received} bytes.") from error

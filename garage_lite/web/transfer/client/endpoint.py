@@ -1,0 +1,103 @@
+"""A remote server's address and credentials, and the host and path of a request to it."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import quote, urlsplit
+
+from garage_lite.core.errors import InvalidArgument
+
+ADDRESSING_STYLES: Final = ("auto", "path", "virtual")
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]*[a-z0-9_])?\.?")
+_AWS_HOST: Final = re.compile(r"s3([.-](?!fips|accel)[a-z]+(-[a-z]+)+-\d+)?\.amazonaws\.com")
+REGION: Final = re.compile(r"[A-Za-z0-9_.-]{1,64}")
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """Raises InvalidArgument for unusable values."""
+
+    url: str
+    """The scheme, host and port, as `split_url` returns them."""
+    access_key_id: str
+    secret_access_key: str = field(repr=False)
+    region: str = ""
+    """The first region to try. The client switches to the one that the server names."""
+    addressing: str = "auto"
+    """ "path", "virtual", or "auto": path style unless the server asks for virtual hosts."""
+    ca_pem: str = field(default="", repr=False)
+    """Certificates to trust in addition to the system's."""
+
+    def __post_init__(self) -> None:
+        url, path = split_url(self.url)
+        if path:
+            raise InvalidArgument(f"The server's address must have no path. Use {url}.")
+        object.__setattr__(self, "url", url)
+        if not re.fullmatch(r"[!-~]+", self.access_key_id):
+            raise InvalidArgument("The access key ID is empty, or has spaces or non-ASCII letters.")
+        if not self.secret_access_key or not self.secret_access_key.isprintable():
+            raise InvalidArgument("The secret access key is empty or has control characters.")
+        if self.region and not REGION.fullmatch(self.region):
+            raise InvalidArgument("A region consists of letters, digits, dots and dashes.")
+        if self.addressing not in ADDRESSING_STYLES:
+            raise InvalidArgument("The addressing style must be auto, path or virtual.")
+        if self.addressing == "virtual" and _is_address(urlsplit(url).hostname or ""):
+            raise InvalidArgument("Virtual-host addressing needs a host name, not an IP address.")
+
+    @property
+    def scheme(self) -> str:
+        return self.url.partition("://")[0]
+
+    @property
+    def host(self) -> str:
+        """The host, with the port unless it is the default."""
+        return self.url.partition("://")[2]
+
+    def host_in(self, region: str) -> str:
+        """Return the host that serves `region`. Only AWS has one for each region."""
+        return f"s3.{region}.amazonaws.com" if _AWS_HOST.fullmatch(self.host) else self.host
+
+    def locate(self, bucket: str, key: str, region: str, virtual: bool) -> tuple[str, str]:
+        """Return the host and the encoded path of a request. The key is not normalised."""
+        host = self.host_in(region)
+        path = quote(key, safe="/", errors="surrogateescape")
+        if virtual and _HOST_NAME.fullmatch(bucket):
+            return f"{bucket}.{host}", f"/{path}"
+        return host, f"/{quote(bucket, safe='')}" + (f"/{path}" if key else "")
+
+
+def split_url(text: str) -> tuple[str, str]:
+    """Split an address as people type it into the server's URL and a path without outer slashes.
+
+    The scheme defaults to https. Raises InvalidArgument, whose message does not repeat the text,
+    since that may contain a secret.
+    """
+    text = text.strip()
+    unusable = InvalidArgument("The address must look like https://s3.example.com:9000.")
+    if "@" in text:
+        raise InvalidArgument("The address must not contain credentials.")
+    try:
+        parts = urlsplit(text if "://" in text else f"https://{text}")
+        port, name = parts.port, (parts.hostname or "").encode("idna").decode()
+    except ValueError:
+        raise unusable from None
+    if parts.scheme not in _DEFAULT_PORTS or parts.query or parts.fragment or port == 0:
+        raise unusable
+    if not (_HOST_NAME.fullmatch(name) or _is_address(name)):
+        raise unusable
+    host = f"[{name}]" if ":" in name else name
+    if port not in (None, _DEFAULT_PORTS[parts.scheme]):
+        host += f":{port}"
+    return f"{parts.scheme}://{host}", parts.path.strip("/")
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,190 @@
+"""The errors of a remote S3 server, by cause. No message contains a credential.
+
+RemoteError               `temporary` says whether the same request may succeed later
+  Unreachable             NameNotFound Stalled Truncated (all temporary)
+  Throttled, ServerFailed (temporary)
+  BadCertificate, NotS3, Redirected, BadListing, ResponseTooLarge
+  Denied                  BadCredentials
+  ClockSkewed
+  Missing                 BucketMissing
+  Changed                 a precondition failed
+  Unsupported
+  Refused                 any other 4xx
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from garage_lite.core.errors import Unavailable
+
+QUOTED_CHARACTERS_MAX: Final = 300
+
+
+class RemoteError(Unavailable):
+    """A request to another S3 server failed."""
+
+    temporary: ClassVar[bool] = False
+
+    def __init__(
+        self, message: str = "", *, status: int = 0, code: str = "", retry_after_s: float = 0
+    ) -> None:
+        super().__init__(message)
+        self.status = status
+        """The HTTP status, or 0 without a response."""
+        self.code = code
+        """The S3 error code, if the response had one."""
+        self.retry_after_s = retry_after_s
+
+
+class Unreachable(RemoteError):
+    """The connection to the server failed."""
+
+    temporary = True
+
+
+class NameNotFound(Unreachable):
+    """DNS has no address for the server's name."""
+
+
+class Stalled(Unreachable):
+    """The server stopped responding."""
+
+
+class Truncated(Unreachable):
+    """The response ended early."""
+
+
+class Throttled(RemoteError):
+    """The server asks for fewer requests."""
+
+    temporary = True
+
+
+class ServerFailed(RemoteError):
+    """The server reported an internal error."""
+
+    temporary = True
+
+
+class BadCertificate(RemoteError):
+    """The server's certificate is not valid."""
+
+
+class NotS3(RemoteError):
+    """The address does not belong to an S3 server."""
+
+
+class Redirected(RemoteError):
+    """The server redirects to another address."""
+
+
+class BadListing(RemoteError):
+    """The server's listing repeats itself or cannot be continued."""
+
+
+class ResponseTooLarge(RemoteError):
+    """The server's document exceeds the size limit."""
+
+
+class Denied(RemoteError):
+    """The server denies access."""
+
+
+class BadCredentials(Denied):
+    """The server does not accept the access key or its secret."""
+
+
+class ClockSkewed(RemoteError):
+    """The server's clock differs too much from this node's."""
+
+
+class Missing(RemoteError):
+    """The object, version, upload or setting does not exist."""
+
+
+class BucketMissing(Missing):
+    """The bucket does not exist."""
+
+
+class Changed(RemoteError):
+    """The object is no longer the expected one."""
+
+
+class Unsupported(RemoteError):
+    """The server does not implement the request."""
+
+
+class Refused(RemoteError):
+    """The server refuses the request."""
+
+
+_BY_CODE: Final[dict[str, type[RemoteError]]] = {
+    "InvalidAccessKeyId": BadCredentials,
+    "SignatureDoesNotMatch": BadCredentials,
+    "ExpiredToken": BadCredentials,
+    "RequestTimeTooSkewed": ClockSkewed,
+    "NoSuchBucket": BucketMissing,
+    "SlowDown": Throttled,
+    "SlowDownRead": Throttled,
+    "SlowDownWrite": Throttled,
+    "RequestLimitExceeded": Throttled,
+    "RequestTimeout": ServerFailed,
+    "IncompleteBody": ServerFailed,
+    "InternalError": ServerFailed,
+    "OperationAborted": ServerFailed,
+    "NotImplemented": Unsupported,
+    "QuotaExceeded": Refused,
+    "InvalidObjectState": Refused,
+}
+_BY_STATUS: Final[dict[int, type[RemoteError]]] = {
+    401: Denied,
+    403: Denied,
+    404: Missing,
+    405: Unsupported,
+    408: ServerFailed,
+    412: Changed,
+    429: Throttled,
+    501: Unsupported,
+    507: Refused,
+}
+_PHRASES: Final[dict[type[RemoteError], str]] = {
+    BadCredentials: "does not accept the access key or its secret",
+    BucketMissing: "has no such bucket",
+    Changed: "has a different object now",
+    ClockSkewed: "refuses the request because its clock and this node's clock differ",
+    Denied: "denies access",
+    Missing: "did not find it",
+    Refused: "refuses the request",
+    ServerFailed: "failed to handle the request",
+    Throttled: "is throttling requests",
+    Unsupported: "does not support the request",
+}
+
+
+def quoted(text: str) -> str:
+    """Shorten a server's text, and replace what could control a terminal."""
+    shown = " ".join(text[:QUOTED_CHARACTERS_MAX].split())
+    return "".join(each if each.isprintable() else "?" for each in shown)
+
+
+def error_of_response(
+    host: str, status: int, code: str, message: str, *, skewed: bool, retry_after_s: float = 0
+) -> RemoteError:
+    """Classify an error response. `skewed` says that its Date is far from this node's time."""
+    kind = _BY_CODE.get(code) or _BY_STATUS.get(status)
+    if kind is None:
+        kind = Refused if 400 <= status < 500 else ServerFailed
+    if skewed and status in (400, 403) and kind in (Denied, Refused):
+        kind = ClockSkewed
+    elif kind is Denied and message.startswith(
+        ("Forbidden: No such key", "Forbidden: Invalid sig")
+    ):
+        kind = BadCredentials  # Garage uses AccessDenied for these too.
+    detail = quoted(": ".join(filter(None, (code or f"status {status}", message.rstrip(".")))))
+    return kind(
+        f"{host} {_PHRASES[kind]} ({detail}).",
+        status=status,
+        code=code,
+        retry_after_s=retry_after_s,
+    )
