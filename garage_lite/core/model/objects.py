@@ -15,12 +15,13 @@ They are last-writer-wins, independently of what happens to the version in the m
     row = [2, kind, mtime_ms, size, etag, parts, flags, supersedes, extra, attributes], if any
     flags: 1 null version, 2 removed, 4 order final, 8 aborted, 16 quorum confirmed,
            32 part lists by ETag
-    extra: b"" or msgpack [headers, checksum, encryption, replaces, ballot], not parsed by LIST
+    extra: b"" or msgpack [headers, checksum, encryption, replaces, ballot]
     attributes: array of [name, microseconds, document], sorted by name
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from operator import attrgetter
@@ -42,6 +43,26 @@ _KIND_AT: Final = 2
 NULL_VERSION_ID: Final = "null"
 REDIRECT_LOCATION_HEADER: Final = "x-amz-website-redirect-location"
 """The stored header that makes an object redirect website visitors."""
+STORAGE_CLASS_HEADER: Final = "x-amz-storage-class"
+"""The stored header that holds the storage class, unless that is STANDARD. The class is only a
+label, since all objects are stored alike. An older node returns it like any stored header."""
+STANDARD: Final = "STANDARD"
+STORAGE_CLASSES: Final = (
+    STANDARD,
+    "REDUCED_REDUNDANCY",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER_IR",
+    "EXPRESS_ONEZONE",
+    "OUTPOSTS",
+    "SNOW",
+    "FSX_OPENZFS",
+    "FSX_ONTAP",
+)
+"""The classes whose objects can be read at once. Clients refuse to read an object with the label of
+an archive class, such as GLACIER, until it has been restored."""
+_STORAGE_CLASS_BYTES: Final = STORAGE_CLASS_HEADER.encode()
 
 
 class VersionKind(IntEnum):
@@ -335,6 +356,24 @@ def is_without_blocks(data: bytes) -> bool:
     much.
     """
     return data[_KIND_AT : _KIND_AT + 1] in _WITHOUT_BLOCKS
+
+
+def storage_class_of(headers: Iterable[Sequence[str]]) -> str:
+    """Return the storage class in the stored headers of a version or an upload."""
+    for name, value in headers:
+        if name == STORAGE_CLASS_HEADER:
+            return value
+    return STANDARD
+
+
+def storage_class_in(extra: bytes) -> str:
+    """Return the storage class in the `extra` field of a version's row.
+
+    Listings call this for every key, so the field is decoded only if it contains the header's name.
+    """
+    if extra.find(_STORAGE_CLASS_BYTES) < 0:
+        return STANDARD
+    return storage_class_of(msgpack.unpackb(extra)[0])
 
 
 @row_decoder

@@ -27,6 +27,7 @@ from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.retention import NO_LOCK, VersionLock, with_initial_lock
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
+    STORAGE_CLASS_HEADER,
     Checksum,
     ObjectMeta,
     ObjectVersion,
@@ -68,6 +69,9 @@ from garage_lite.core.store.objects.writer import DataWriter, Storage
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded
 
+NOT_COPIED: Final = (REDIRECT_LOCATION_HEADER, STORAGE_CLASS_HEADER)
+"""Stored headers that belong to one object. A copy has those of its request."""
+
 
 @dataclass(frozen=True, slots=True)
 class CopySource:
@@ -90,8 +94,7 @@ class CopyRequest:
     headers: tuple[tuple[str, str], ...] | None = None
     """Headers of the copy (directive REPLACE), or None to keep the source's (directive COPY)."""
     extra_headers: tuple[tuple[str, str], ...] = ()
-    """Headers added to those of the source. This is the website redirect location, which belongs to
-    one object and is never copied."""
+    """Headers added to those of the source. These are the ones in `NOT_COPIED`."""
     checksum_algorithm: str | None = None
     """None keeps the source's checksum."""
     customer_key: CustomerKey | None = None
@@ -157,12 +160,11 @@ class Copies:
         version.
 
         Raises NoSuchKey, NoSuchVersion, PreconditionFailed, QuotaExceeded, NotAllowedHere (wrong
-        SSE-C key, source too large, or nothing would change), and the errors of `Objects.put`.
+        SSE-C key, or source too large), and the errors of `Objects.put`.
         """
         source = await self._source(request.source)
         if source.size > PUT_BYTES_MAX and not request.any_size:
             raise NotAllowedHere(_TOO_LARGE)
-        self._check_changes(request, source)
         await self._check_early(request)
         headers = _headers(request, source)
         kept = source.meta.checksum
@@ -215,21 +217,6 @@ class Copies:
         check_source(source.condition, version)
         check_key(version.meta.encryption, source.customer_key)
         return version
-
-    def _check_changes(self, request: CopyRequest, source: ObjectVersion) -> None:
-        same = (request.source.bucket, request.source.key) == (request.bucket.id, request.key)
-        changes = (
-            request.headers is not None
-            or bool(request.extra_headers)
-            or request.source.version_id is not None
-            or _is_encrypted(request, source)
-        )
-        if same and not changes:
-            raise NotAllowedHere(
-                "This copy request is illegal because it is trying to copy an object to itself "
-                "without changing the object's metadata, storage class, website redirect "
-                "location or encryption attributes."
-            )
 
     async def _check_early(self, request: CopyRequest) -> None:
         if request.guard is not None:
@@ -372,7 +359,7 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
     if request.headers is not None:
         return request.headers
     return (
-        *[pair for pair in source.meta.headers if pair[0] != REDIRECT_LOCATION_HEADER],
+        *[pair for pair in source.meta.headers if pair[0] not in NOT_COPIED],
         *request.extra_headers,
     )
 

@@ -109,8 +109,7 @@ async def test_a_copy_to_itself(w: World, size: int) -> None:
     """The copy must never drop the block references that it is about to share."""
     content = pattern(size)
     await w.put(b"a", content)
-    with pytest.raises(NotAllowedHere):
-        await copy(w, b"a", b"a")
+    await copy(w, b"a", b"a")
     version = await copy(w, b"a", b"a", headers=(("x-amz-meta-a", "b"),))
     assert version.meta.headers
     assert (await w.left()).live_refs == size // BLOCK

@@ -21,11 +21,14 @@ import msgpack
 
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.model.objects import (
+    STANDARD,
     TAG,
     TAG_WITH_ATTRIBUTES,
     LiveVersionFilter,
     ObjectVersion,
     VersionKind,
+    storage_class_in,
+    storage_class_of,
 )
 from garage_lite.core.model.rowkeys import KEY_END, object_row, timestamp_of
 from garage_lite.core.store.listing.key_range import KeyRange, first_at, past_stem
@@ -45,6 +48,7 @@ class ListEntry(NamedTuple):
     parts: int
     """Number of parts, or 0 if the object is not multipart, as in `ObjectVersion`."""
     mtime_ms: int
+    storage_class: str = STANDARD
 
 
 class VersionEntry(NamedTuple):
@@ -59,6 +63,7 @@ class VersionEntry(NamedTuple):
     etag: bytes
     parts: int
     mtime_ms: int
+    storage_class: str = STANDARD
 
 
 class ListMarker(NamedTuple):
@@ -131,7 +136,7 @@ class ObjectPageBuilder:
                 continue
             index += 1
             try:
-                tag, kind, mtime_ms, size, etag, parts, flags, *_ = msgpack.unpackb(value)
+                tag, kind, mtime_ms, size, etag, parts, flags, _, extra, *_ = msgpack.unpackb(value)
             except (ValueError, TypeError) as error:
                 raise StorageFailed(f"an object's row can't be read: {error}") from error
             if tag not in _TAGS:
@@ -149,7 +154,8 @@ class ObjectPageBuilder:
             if not self._fits(group or name):
                 return
             if group is None:
-                self.page.entries.append(ListEntry(name, size, etag, parts, mtime_ms))
+                label = storage_class_in(extra) if extra else STANDARD
+                self.page.entries.append(ListEntry(name, size, etag, parts, mtime_ms, label))
             else:
                 self.page.prefixes.append(group)
                 self.resume = key_range.past_common_prefix(group)
@@ -263,6 +269,7 @@ class VersionPageBuilder:
             version.etag,
             version.parts,
             version.mtime_ms,
+            storage_class_of(version.meta.headers),
         )
         self.page.entries.append(entry)
         self._last = VersionListMarker(self._name, version.timestamp.text)

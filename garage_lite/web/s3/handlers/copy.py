@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
-from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
-from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.store.copy import NOT_COPIED, CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
@@ -44,7 +44,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
     headers = tags = None
     if _replaces(request, "metadata"):
         headers = stored_headers(request.headers)
-    moved = request.header(REDIRECT_LOCATION_HEADER)
+    own = {name: value for name in NOT_COPIED if (value := request.header(name))}
     if _replaces(request, "tagging"):
         tags = parse_tagging_header(request.header("x-amz-tagging"))
     copy = CopyRequest(
@@ -52,7 +52,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         bucket=request.bucket,
         key=request.key,
         headers=headers,
-        extra_headers=stored_headers({REDIRECT_LOCATION_HEADER: moved}) if moved else (),
+        extra_headers=stored_headers(own),
         checksum_algorithm=checksum_algorithm(request),
         customer_key=customer_key(request.header),
         sse_s3=wants_sse_s3(request.headers),

@@ -8,7 +8,7 @@ from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import PartEntry
-from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, storage_class_of
 from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.web.http.response import HttpResponse
@@ -24,7 +24,6 @@ from garage_lite.web.s3.protocol.headers import (
     http_date,
     object_headers,
     read_condition,
-    refuse_encryption_header,
     requested_range,
 )
 from garage_lite.web.s3.protocol.request import S3Request
@@ -91,7 +90,6 @@ def _add_expiration_header(
 async def _find(
     context: S3Context, request: S3Request, secret: CustomerKey | None
 ) -> ObjectVersion:
-    refuse_encryption_header(request.headers)
     version_id = request.query.get("versionId") or None
     try:
         version = request.checked_version or await context.objects.head(
@@ -220,8 +218,12 @@ async def _describe_part(
 async def _part(
     context: S3Context, bucket: BucketId, version: ObjectVersion, number: int
 ) -> tuple[int, PartEntry]:
+    """Return the offset and entry of a part. Parts count from 1 without gaps, whatever numbers they
+    were uploaded with, so that parts 1 to x-amz-mp-parts-count are the whole object."""
+    position = 0
     async for placed in context.objects.part_ranges(bucket, version):
-        if placed.part.number == number:
+        position += 1
+        if position == number:
             return placed.offset, placed.part
     raise _no_such_part()
 
@@ -244,7 +246,7 @@ async def get_object_attributes(context: S3Context, request: S3Request) -> HttpR
     if "ObjectParts" in wanted and version.kind is VersionKind.MULTIPART:
         content += await _parts_xml(context, request, version)
     if "StorageClass" in wanted:
-        content += "<StorageClass>STANDARD</StorageClass>"
+        content += f"<StorageClass>{storage_class_of(version.meta.headers)}</StorageClass>"
     if "ObjectSize" in wanted:
         content += f"<ObjectSize>{version.size}</ObjectSize>"
     headers = [("Last-Modified", http_date(version.mtime_ms // 1000))]
@@ -261,16 +263,18 @@ async def _parts_xml(context: S3Context, request: S3Request, version: ObjectVers
     last, more = marker, False
     checksum = version.meta.checksum
     if checksum is not None:
+        number = 0
         async for entry, _ in context.objects.part_ranges(request.bucket.id, version):
-            if entry.number <= marker:
+            number += 1
+            if number <= marker:
                 continue
             if len(rows) == limit:
                 more = True
                 break
-            last = entry.number
+            last = number
             rows.append(
                 f"<Part>{checksum_xml(entry.checksum, 0, with_type=False)}"
-                f"<PartNumber>{entry.number}</PartNumber><Size>{entry.size}</Size></Part>"
+                f"<PartNumber>{number}</PartNumber><Size>{entry.size}</Size></Part>"
             )
     return (
         f"<ObjectParts><PartsCount>{version.parts}</PartsCount>"

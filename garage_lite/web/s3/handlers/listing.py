@@ -83,8 +83,8 @@ def _contents(entries: Sequence[ListEntry], encoded: bool, owner: str) -> str:
         [
             f"<Contents><Key>{name}</Key><LastModified>{iso_date(mtime_ms)}</LastModified>"
             f"<ETag>&quot;{etag_text(etag, parts)}&quot;</ETag><Size>{size}</Size>{owner}"
-            "<StorageClass>STANDARD</StorageClass></Contents>"
-            for name, (_, size, etag, parts, mtime_ms) in zip(names, entries, strict=True)
+            f"<StorageClass>{label}</StorageClass></Contents>"
+            for name, (_, size, etag, parts, mtime_ms, label) in zip(names, entries, strict=True)
         ]
     )
 
@@ -213,5 +213,5 @@ def _version(entry: VersionEntry, encoded: bool, owner: str) -> str:
     etag = etag_text(entry.etag, entry.parts)
     return (
         f"<Version>{head}<ETag>&quot;{etag}&quot;</ETag><Size>{entry.size}</Size>"
-        "<StorageClass>STANDARD</StorageClass></Version>"
+        f"<StorageClass>{entry.storage_class}</StorageClass></Version>"
     )

@@ -9,7 +9,7 @@ from garage_lite.core.errors import BadDigest
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
-from garage_lite.core.model.objects import Checksum, ChecksumType
+from garage_lite.core.model.objects import Checksum, ChecksumType, storage_class_of
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
@@ -281,7 +281,7 @@ async def list_parts(context: S3Context, request: S3Request) -> HttpResponse:
         + ("<EncodingType>url</EncodingType>" if encoded else "")
         + owner_xml(upload.initiator, name, "Initiator")
         + owner_xml(upload.initiator, name)
-        + "<StorageClass>STANDARD</StorageClass>"
+        + f"<StorageClass>{storage_class_of(upload.meta.headers)}</StorageClass>"
         + f"<PartNumberMarker>{marker}</PartNumberMarker>"
         + f"<NextPartNumberMarker>{last}</NextPartNumberMarker>"
         + f"<MaxParts>{limit}</MaxParts><IsTruncated>{xml_bool(truncated)}</IsTruncated>"
@@ -332,7 +332,7 @@ def _uploads_xml(context: S3Context, entries: Sequence[UploadEntry], encoded: bo
             f"<Upload><Key>{name_text(key, encoded)}</Key><UploadId>{upload_id.hex()}</UploadId>"
             + owner_xml(upload.initiator, name, "Initiator")
             + owner_xml(upload.initiator, name)
-            + "<StorageClass>STANDARD</StorageClass>"
+            + f"<StorageClass>{storage_class_of(upload.meta.headers)}</StorageClass>"
             + f"<Initiated>{iso_date(upload.started_ms)}</Initiated></Upload>"
         )
     return "".join(rows)

@@ -1,8 +1,8 @@
 """Parsing and formatting of S3 headers: stored headers, ranges, conditions and dates. No I/O.
 
 Request headers are passed as in `S3Request.headers`, by lower-case name. A header that requests an
-unsupported guarantee is an error and is never ignored. That applies to SSE-KMS, storage classes
-other than STANDARD, grants, and lock headers on an operation that creates no object.
+unsupported guarantee is an error and is never ignored. That applies to SSE-KMS, archive storage
+classes, grants, and lock headers on an operation that creates no object.
 """
 
 from __future__ import annotations
@@ -20,6 +20,9 @@ from typing import Final
 from garage_lite.core.limits import METADATA_BYTES_MAX
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
+    STANDARD,
+    STORAGE_CLASS_HEADER,
+    STORAGE_CLASSES,
     Checksum,
     ChecksumType,
     Encryption,
@@ -44,9 +47,10 @@ STORED: Final = frozenset(
         "content-language",
         "expires",
         REDIRECT_LOCATION_HEADER,
+        STORAGE_CLASS_HEADER,
     ]
 )
-ORDINARY_HEADERS: Final = STORED | {
+ORDINARY_HEADERS: Final = (STORED - {STORAGE_CLASS_HEADER}) | {
     *("accept", "accept-encoding", "amz-sdk-invocation-id", "amz-sdk-request", "authorization"),
     *("connection", "content-length", "content-md5", "expect", "host", "user-agent"),
     *("x-amz-checksum-crc32", "x-amz-checksum-crc64nvme", "x-amz-content-sha256", "x-amz-date"),
@@ -130,8 +134,12 @@ def check_supported_headers(headers: Mapping[str, str], *, new_object: bool = Fa
                 "A header you provided implies functionality that is not implemented.",
                 ("Header", name),
             )
-        if name == "x-amz-storage-class" and value != "STANDARD":
-            raise S3Error("InvalidStorageClass", "The storage class you specified is not valid.")
+        if name == STORAGE_CLASS_HEADER and value not in STORAGE_CLASSES:
+            raise S3Error(
+                "InvalidStorageClass",
+                "The storage class you specified is not valid. Use STANDARD or another class with"
+                " instant access, such as STANDARD_IA.",
+            )
         if name == "x-amz-acl" and value not in CANNED_ACLS:
             raise S3Error("InvalidArgument", "The canned ACL is not known.")
 
@@ -199,6 +207,8 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
             value = without_aws_chunked(value)
         elif name == REDIRECT_LOCATION_HEADER:
             _check_redirect(value)
+        elif name == STORAGE_CLASS_HEADER and (value == STANDARD or value not in STORAGE_CLASSES):
+            continue
         if value or user:
             kept.append((name, value))
     if size > METADATA_BYTES_MAX:

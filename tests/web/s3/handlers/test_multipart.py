@@ -92,11 +92,11 @@ async def test_an_upload_becomes_an_object(w: S3World) -> None:
     assert repeated.body == answer.body
     got = await w.call("GET", "/bucket/k")
     assert (got.body, got.headers["x-amz-meta-a"]) == (one + two, "b")
-    part = await w.call("GET", "/bucket/k", "partNumber=5")
+    part = await w.call("GET", "/bucket/k", "partNumber=2")
     assert (part.status, part.body) == (206, two)
     assert part.headers["x-amz-mp-parts-count"] == "2"
     assert part.headers["content-range"] == "bytes 3000-3499/3500"
-    missing = await w.call("GET", "/bucket/k", "partNumber=2")
+    missing = await w.call("GET", "/bucket/k", "partNumber=5")
     assert (missing.status, missing.code) == (416, "InvalidPartNumber")
     both = await w.call("GET", "/bucket/k", "partNumber=1", headers={"range": "bytes=0-1"})
     assert both.code == "InvalidRequest"

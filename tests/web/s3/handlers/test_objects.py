@@ -312,7 +312,7 @@ async def test_copies(w: S3World) -> None:
     plus["x-amz-copy-source"] = "bucket/a%2Bb"
     assert (await w.call("PUT", "/bucket/copy", headers=plus)).status == 200
     itself = await w.call("PUT", "/bucket/a%20b", headers=source)
-    assert itself.code == "InvalidRequest"
+    assert itself.status == 200
     for bad, code in (
         ({"x-amz-copy-source": "nothing"}, "InvalidArgument"),
         ({"x-amz-copy-source": "/bucket/none"}, "NoSuchKey"),

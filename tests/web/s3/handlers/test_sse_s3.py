@@ -66,7 +66,7 @@ async def test_an_object_is_read_back_and_its_etag_is_the_md5(w, size):
     if size:
         assert (await get(w, "k", {"range": "bytes=7-2500"})).body == content[7:2501]
     assert (await get(w, "k", KEY)).code == "InvalidRequest"
-    assert (await get(w, "k", SSE)).code == "InvalidArgument"
+    assert (await get(w, "k", SSE)).status == 200
 
 
 async def test_a_multipart_upload_keeps_the_encryption_that_it_began_with(w):
