@@ -50,14 +50,16 @@ class AccessKeys:
         entropy = self._entropy
         return await self._add(new_key_id(entropy), new_secret(entropy), name, expiration_ms)
 
-    async def import_key(self, key_id: str, secret: str, name: str) -> AccessKey:
+    async def import_key(
+        self, key_id: str, secret: str, name: str, expiration_ms: int | None = None
+    ) -> AccessKey:
         """Import a key that was generated elsewhere.
 
         Raises InvalidArgument or KeyAlreadyExists. The id of a deleted key also counts as existing,
         because its tombstone remains and would delete the imported key on merge.
         """
         check_access_key(key_id, secret)
-        return await self._add(key_id, secret, name, None)
+        return await self._add(key_id, secret, name, expiration_ms)
 
     async def _add(
         self, key_id: str, secret: str, name: str, expiration_ms: int | None

@@ -63,7 +63,7 @@ def parse_policy(text: str, bucket_names: Collection[str] | None = None) -> Poli
     """
     try:
         # Numbers stay text, as in the values of a request.
-        root = json.loads(text, object_pairs_hook=_object, parse_int=str, parse_float=str)
+        root = json.loads(text, object_pairs_hook=unique_members, parse_int=str, parse_float=str)
     except json.JSONDecodeError as error:
         raise _invalid_json(error) from None
     except RecursionError:
@@ -91,7 +91,7 @@ def _invalid_json(error: json.JSONDecodeError) -> MalformedPolicy:
     )
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Build a JSON object. Reject duplicate names, since only one of them could take effect."""
     members: dict[str, Any] = {}
     for name, value in pairs:

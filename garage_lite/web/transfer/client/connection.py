@@ -233,7 +233,7 @@ class Connection:
             if isinstance(data, Upload) and data.failure is not None:
                 raise data.failure from None
             # aiohttp's errors hold the request's headers, so they are not chained.
-            raise _connection_error(host, error) from None
+            raise connection_error(host, error) from None
 
     def _error(
         self, response: aiohttp.ClientResponse, fields: dict[str, str] | None
@@ -266,7 +266,7 @@ class Connection:
         )
 
 
-def _connection_error(host: str, error: Exception) -> RemoteError:
+def connection_error(host: str, error: Exception) -> RemoteError:
     match error:
         case aiohttp.ClientConnectorDNSError():
             return errors.NameNotFound(f"The DNS lookup of {host} failed. Check the name.")

@@ -281,6 +281,14 @@ class S3Client:
             raise errors.Unsupported(f"{self.endpoint.host} does not support the setting {name}.")
         return reply.body or None
 
+    async def server_name(self, bucket: str) -> str:
+        """Return the Server header, or "" if there is none or the request is refused."""
+        try:
+            reply = await self._connection.fetch(Request("GET", bucket, query={"location": ""}))
+        except (errors.Denied, errors.Missing, errors.Unsupported, errors.Refused):
+            return ""
+        return reply.headers.get("server", "")
+
     async def put_subresource(self, bucket: str, name: str, body: bytes) -> None:
         await self._connection.fetch(Request("PUT", bucket, "", {name: ""}, _digest(body), body))
 

@@ -41,7 +41,7 @@ async def get_bucket_encryption(context: S3Context, request: S3Request) -> HttpR
 
 
 async def put_bucket_encryption(context: S3Context, request: S3Request) -> HttpResponse:
-    document = _parse(await read_document(request, _ROOT, _BYTES_MAX))
+    document = parse_default(await read_document(request, _ROOT, _BYTES_MAX))
     context.require_feature(Feature.ENCRYPTION)
     await context.buckets.set_documents(request.bucket.id, {DOCUMENT: document})
     return HttpResponse()
@@ -52,7 +52,7 @@ async def delete_bucket_encryption(context: S3Context, request: S3Request) -> Ht
     return HttpResponse(204)
 
 
-def _parse(root: Element) -> dict[str, Any]:
+def parse_default(root: Element) -> dict[str, Any]:
     """Return the document to store. Raises MalformedXML, InvalidArgument or NotImplemented."""
     check_children(root, ["Rule"])
     rule = root.child("Rule")

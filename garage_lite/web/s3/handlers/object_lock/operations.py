@@ -56,7 +56,7 @@ async def put_configuration(context: S3Context, request: S3Request) -> HttpRespo
     if text(root, "ObjectLockEnabled") != "Enabled":
         raise malformed_xml()
     rule = root.child("Rule")
-    default = None if rule is None else _default_retention(rule)
+    default = None if rule is None else parse_default_retention(rule)
     if request.bucket.versioning.value != Versioning.ENABLED:
         raise InvalidBucketState(
             "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
@@ -65,7 +65,7 @@ async def put_configuration(context: S3Context, request: S3Request) -> HttpRespo
     return HttpResponse()
 
 
-def _default_retention(rule: Element) -> DefaultRetention:
+def parse_default_retention(rule: Element) -> DefaultRetention:
     check_children(rule, ("DefaultRetention",))
     element = rule.child("DefaultRetention")
     if element is None:

@@ -1,0 +1,75 @@
+"""Finds the part of a source's bucket policy that can be enforced here. Pure.
+
+Leaving out an Allow statement only takes access away. Leaving out a Deny statement would give
+access that the source refuses, so one such statement rules out the whole policy.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection
+from typing import Any, NamedTuple
+
+from garage_lite.core.errors import MalformedPolicy
+from garage_lite.core.model.access.parser import parse_policy, policy_text, unique_members
+
+
+class UsablePolicy(NamedTuple):
+    text: str | None
+    """None if no statement remains."""
+    left_out: list[tuple[int, str]]
+    """The number of each Allow statement that was left out, and the reason."""
+    denies: bool
+    """Whether the policy has a Deny statement."""
+
+
+def usable_policy(
+    body: bytes, bucket_names: Collection[str], has_key: Callable[[str], bool]
+) -> UsablePolicy:
+    """Raises MalformedPolicy if the policy is unreadable or a Deny statement can't be enforced."""
+    text = policy_text(body)
+    try:
+        root = json.loads(text, object_pairs_hook=unique_members)
+    except ValueError:
+        raise MalformedPolicy("The policy is not valid JSON") from None
+    found = root.get("Statement") if isinstance(root, dict) else None
+    statements = [found] if isinstance(found, dict) else found
+    if not isinstance(statements, list):
+        raise MalformedPolicy("The policy has no statements")
+    kept: list[Any] = []
+    left_out = []
+    for number, statement in enumerate(statements, 1):
+        reason = _refusal(json.dumps(root | {"Statement": [statement]}), bucket_names, has_key)
+        if reason is None:
+            kept.append(statement)
+        elif isinstance(statement, dict) and statement.get("Effect") == "Allow":
+            left_out.append((number, reason))
+        else:
+            raise MalformedPolicy(f"Statement {number} denies access and can't be used: {reason}")
+    if left_out:
+        text = json.dumps(root | {"Statement": kept}, separators=(",", ":"), ensure_ascii=False)
+    denies = any(statement["Effect"] == "Deny" for statement in kept)
+    return UsablePolicy(text if kept else None, left_out, denies)
+
+
+def named_keys(body: bytes | None) -> list[str]:
+    """Return the access key ids that a policy names. An invalid policy names none."""
+    try:
+        statements = parse_policy(policy_text(body)).statements if body else ()
+    except MalformedPolicy:
+        return []
+    return sorted({key_id for statement in statements for key_id in statement.key_ids})
+
+
+def _refusal(
+    text: str, bucket_names: Collection[str], has_key: Callable[[str], bool]
+) -> str | None:
+    """Return why a policy of one statement can't be stored, or None if it can."""
+    try:
+        (statement,) = parse_policy(text, bucket_names).statements
+    except MalformedPolicy as error:
+        return error.message.removesuffix(" (statement 1)")
+    for key_id in sorted(statement.key_ids):
+        if not has_key(key_id):
+            return f"It names the user {key_id[:100]!a}, and no access key here has that id"
+    return None
