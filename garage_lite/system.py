@@ -11,6 +11,7 @@ import os
 import resource
 import select
 import time
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NoReturn
 
 if TYPE_CHECKING:
@@ -92,6 +93,10 @@ def systemd_notifier() -> SystemdNotifier:
     from garage_lite.systemd import SystemdNotifier  # imported late: CLI commands do not need it
 
     return SystemdNotifier(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
+
+
+def environment() -> Mapping[str, str]:
+    return os.environ
 
 
 def exit_now(status: int) -> NoReturn:

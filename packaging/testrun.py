@@ -85,7 +85,12 @@ REQUIREMENTS: Final = {
     ),
     # The builders install their own tools.
     "packages": Requirements({"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}),
-    "slow": Requirements({}),
+    "slow": Requirements(
+        {
+            "lego": "lego",
+            "pebble": "pebble",
+        }
+    ),
 }
 """What each tier or part needs in addition to COMMON_COMMANDS."""
 

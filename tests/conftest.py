@@ -35,6 +35,9 @@ settings.register_profile(
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 
+# No test may reach a real certificate authority. The tests that start pebble name lego themselves.
+os.environ["GARAGE_LITE_LEGO"] = "/nonexistent/lego"
+
 _ALL_TEST_IDS = pytest.StashKey[list[str]]()
 
 

@@ -99,6 +99,11 @@ trace_sink = "http://otel:4317"
 [console]
 bind_addr = "[::]:80"
 public_url = "https://box.example"
+[https]
+bind_addr = "[::]:8443"
+http_bind_addr = "[::]:8080"
+public_port = 8443
+
 [consul_discovery]
 api = "agent"
 consul_http_addr = "http://consul:8500"

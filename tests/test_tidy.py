@@ -74,7 +74,7 @@ BANNED_IN_PURE = {
 }  # fmt: skip
 
 IO_MODULES: dict[str, tuple[str, ...]] = {
-    "aiohttp": ("web", "node", "server.discovery", "server.otlp"),
+    "aiohttp": ("web", "node", "server.discovery", "server.https", "server.otlp"),
     "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
     "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
@@ -96,6 +96,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "socket": (
         "appliance.main",
         "privileged.server",
+        "privileged.web_ports",
         "cli.local.privileged",
         "core.net.rpc.sockets",
         "server.admin_context",

@@ -80,6 +80,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/backup/test_manual.py",
         "tests/backup/test_released_data.py",
         "tests/notifications/test_process.py",
+        "tests/web/https/test_pebble.py",
         "tests/release/test_update_trial.py",
         "tests/updates/test_update.py",
         "tests/updates/test_console.py::test_it_takes_a_signed_file_and_the_password",

@@ -7,6 +7,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
     access_grammar       its entries for access control
     encryption_grammar   its entries for default encryption
     protection_grammar   its entries for Object Lock and the presets
+    domain_grammar         its entries for the domain and HTTPS
     notification_grammar   its entries for event notifications
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.cli.access_grammar import ACCESS
+from garage_lite.cli.domain_grammar import DOMAIN
 from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.protection_grammar import PROTECTION
@@ -688,6 +689,7 @@ COMMANDS: Final[Commands] = {
         KEYS,
         TOKENS,
         NOTIFICATIONS,
+        DOMAIN,
         _REPAIRS,
     )
     for each in group

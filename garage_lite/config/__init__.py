@@ -31,6 +31,7 @@ from garage_lite.config.schema import (
     CONSOLE_KEYS,
     CONSUL_KEYS,
     DB_ENGINE_KEYS,
+    HTTPS_KEYS,
     K2V_API_KEYS,
     KUBERNETES_KEYS,
     ROOT_KEYS,
@@ -110,6 +111,16 @@ class ConsoleConfig:
 
 
 @dataclass(frozen=True)
+class HttpsConfig:
+    """The ports that are opened once a domain is set."""
+
+    bind_addr: TcpAddress = TcpAddress("::", 443)
+    http_bind_addr: TcpAddress = TcpAddress("::", 80)
+    public_port: int = 443
+    """The port at which the internet reaches `bind_addr`."""
+
+
+@dataclass(frozen=True)
 class ConsulConfig:
     consul_http_addr: str
     service_name: str
@@ -179,6 +190,7 @@ class Config:
     s3_web: S3WebConfig | None = None
     admin: AdminConfig = AdminConfig()
     console: ConsoleConfig = ConsoleConfig()
+    https: HttpsConfig = HttpsConfig()
     consul_discovery: ConsulConfig | None = None
     kubernetes_discovery: KubernetesConfig | None = None
     source: str | None = None
@@ -241,6 +253,8 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     values["s3_web"] = _optional(S3WebConfig, table, "s3_web", S3_WEB_KEYS, where)
     console = _section(table, "console", where)
     values["console"] = ConsoleConfig(**parse_section(console, "console", CONSOLE_KEYS, where))
+    https = _section(table, "https", where)
+    values["https"] = HttpsConfig(**parse_section(https, "https", HTTPS_KEYS, where))
     values["kubernetes_discovery"] = _optional(
         KubernetesConfig, table, "kubernetes_discovery", KUBERNETES_KEYS, where
     )

@@ -180,6 +180,13 @@ def _address(raw: Any) -> Address:
     return parse_address(_string(raw))
 
 
+def _tcp_address(raw: Any) -> Address:
+    address = _address(raw)
+    if str(address).startswith("/"):
+        raise ValueError("must be an IP address with a port, not a Unix socket")
+    return address
+
+
 def _public_address(raw: Any) -> str:
     return str(parse_tcp_address(_string(raw)))
 
@@ -344,6 +351,12 @@ CONSOLE_KEYS: Final[Mapping[str, Key]] = {
     **_TLS_KEYS,
 }
 
+HTTPS_KEYS: Final[Mapping[str, Key]] = {
+    "bind_addr": Key(_tcp_address),
+    "http_bind_addr": Key(_tcp_address),
+    "public_port": Key(_integer(1, 65_535)),
+}
+
 CONSUL_KEYS: Final[Mapping[str, Key]] = {
     "api": Key(_one_of("catalog", "agent")),
     "consul_http_addr": Key(_string, required=True),
@@ -370,6 +383,7 @@ SECTIONS: Final[Mapping[str, Mapping[str, Key]]] = {
     "s3_web": S3_WEB_KEYS,
     "admin": ADMIN_KEYS,
     "console": CONSOLE_KEYS,
+    "https": HTTPS_KEYS,
     "consul_discovery": CONSUL_KEYS,
     "kubernetes_discovery": KUBERNETES_KEYS,
 }

@@ -7,6 +7,7 @@ runs as root, and the client through which a node calls it.
     disks       lists, formats and mounts disks
     volumes     mounts file systems for backups and restores
     host        clock, Wi-Fi and power
+    web_ports   binds a socket of the node to port 80 or 443
     upgrade     installs a signed Debian package
     commands    interface to the system's commands and files
 """

@@ -22,6 +22,8 @@ from garage_lite.core.limits import KIB
 SOCKET: Final = "/run/garage-lite-caretaker.socket"
 REQUEST_BYTES_MAX: Final = 4 * KIB
 RESPONSE_BYTES_MAX: Final = 256 * KIB
+WEB_PORTS: Final = (80, 443)
+"""The ports that `bind_web_port` binds. Its request also carries a socket (web_ports.py)."""
 BACKUP_MOUNT: Final = "backup-"
 """The name of a backup disk's mount point, before the id of its volume."""
 BACKUPS: Final = "garage-lite-backups"
@@ -83,6 +85,7 @@ OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
         "passphrase": _text(r"|[ -~]{8,63}"),
         "country": _text(r"|[A-Z]{2}"),
     },
+    "bind_web_port": {"port": lambda value: type(value) is int and value in WEB_PORTS},
     "install_update": {},
     "restart_box": {},
     "switch_off": {},

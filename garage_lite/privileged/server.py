@@ -24,6 +24,7 @@ from garage_lite.privileged.protocol import (
 )
 from garage_lite.privileged.upgrade import PackageUpgrader
 from garage_lite.privileged.volumes import Volumes
+from garage_lite.privileged.web_ports import bind_received_socket
 
 log = logging.getLogger("garage_lite.caretaker.desk")
 
@@ -58,6 +59,7 @@ def operation_handlers(
         "set_clock": lambda seconds: host.set_clock(seconds),
         "ask_wifi": lambda: {"interface": host.wifi_interface()},
         "join_wifi": lambda **arguments: host.join_wifi(**arguments),
+        "bind_web_port": bind_received_socket,
         "install_update": lambda: {"version": upgrader.install()},
         "restart_box": lambda: host.shut_down("reboot"),
         "switch_off": lambda: host.shut_down("poweroff"),
@@ -84,24 +86,31 @@ class PrivilegedServer:
                 client, _ = self._listening.accept()
             except TimeoutError:
                 return
+            descriptors: list[int] = []
             with client:
                 try:
-                    self._serve_one(client)
+                    self._serve_one(client, descriptors)
                 except OSError as error:
                     log.warning("A visitor went away: %s", error)
+                finally:
+                    for descriptor in descriptors:
+                        socket.close(descriptor)
 
-    def _serve_one(self, client: socket.socket) -> None:
+    def _serve_one(self, client: socket.socket, descriptors: list[int]) -> None:
         client.settimeout(TALK_SECONDS_MAX)
         size = _CREDENTIALS.size
         found = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
         process, user, _ = _CREDENTIALS.unpack(found)
         # also read from rejected clients, which would otherwise miss the response
-        line = _read_line(client)
+        line = _read_line(client, descriptors)
         try:
             if user not in self._users:
                 raise Refused("forbidden", "not one of the node's users")
             request = read_request(line)
             log.info("User %d, process %d: %s", user, process, request.redacted())
+            if request.operation == "bind_web_port":
+                arguments = {**request.arguments, "descriptors": descriptors}
+                request = request._replace(arguments=arguments)
             response = {"done": self._dispatch(request)}
         except Refused as refused:
             log.warning("User %d, process %d: refused: %s", user, process, refused.message)
@@ -118,11 +127,13 @@ class PrivilegedServer:
             raise Refused("failed", f"{request.operation}: {error}") from error
 
 
-def _read_line(client: socket.socket) -> bytes:
-    """Read up to the end of a line, or to just past the size limit. Raises OSError."""
+def _read_line(client: socket.socket, descriptors: list[int]) -> bytes:
+    """Read up to the end of a line, or to just past the size limit. File descriptors that arrive
+    with it are added to `descriptors`. Raises OSError."""
     found = b""
     for _ in range(READS_MAX):
-        part = client.recv(REQUEST_BYTES_MAX + 1 - len(found))
+        part, received, _, _ = socket.recv_fds(client, REQUEST_BYTES_MAX + 1 - len(found), 1)
+        descriptors += received
         found += part
         if not part or found.endswith(b"\n") or len(found) > REQUEST_BYTES_MAX:
             break

@@ -2,6 +2,7 @@
 
 main              startup, signal handling and graceful shutdown
 listeners         opens and drains the admin, console, S3, website and K2V listeners
+https             opens ports 443 and 80 for a node that has a domain
 admin_context     builds the context of the admin operations
 default_bucket    creates the default access key and bucket
 discovery         peer discovery through Consul or Kubernetes

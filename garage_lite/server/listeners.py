@@ -13,7 +13,7 @@ import signal
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.backup import remote
 from garage_lite.backup.host import Host
@@ -44,17 +44,23 @@ from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import AttachedNode
 from garage_lite.web.console.state.traffic_history import TrafficHistory
+from garage_lite.web.http.middleware import Service, TracedService
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
+from garage_lite.web.https.feature import HttpsFeature
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
-from garage_lite.web.s3.service import serve_s3
-from garage_lite.web.site.service import SiteContext, serve_sites
+from garage_lite.web.s3.service import S3Service, serve_s3
+from garage_lite.web.site.service import SiteContext, SiteService, serve_sites
+
+if TYPE_CHECKING:
+    from garage_lite.web.https.service import HttpsService
 
 log = logging.getLogger("garage_lite.doors")
 
 StatusSource = Callable[[], Mapping[str, Any]]
+_Instruments = tuple[MetricSources, SpanExporter | None]
 _TITLES: Final = {"api_admin": "Admin API", "api_s3": "S3 API", "api_k2v": "K2V API", "web": "Web"}
 """Span title for each listener, keyed by the prefix of its metrics."""
 DRAIN_SECONDS: Final = 5.0
@@ -76,7 +82,10 @@ async def open_listeners(
     console_directory = console_listeners.console.account.directory
     admin = admin_context(node, mesh)
     backups = BackupService(Host(), node, admin.facts.hostname, console_directory)
-    admin = replace(admin, backups=backups)
+    console_listeners.http_port = config.https.http_bind_addr.port
+    opened: asyncio.Future[_Instruments] = asyncio.Future()
+    https = HttpsFeature(partial(_start_https, node, console_listeners, opened))
+    admin = replace(admin, https=https, backups=backups)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = remote.SourceServer(backups, node.platform.entropy)
@@ -110,7 +119,10 @@ async def open_listeners(
                 console_listeners.listen(address, certificates.get(name))
             )
         await _wait_for_quorum(admin, mesh)
-        await _open_client_listeners(stop, node, certificates, measured, spans)
+        await _open_client_listeners(stop, node, certificates, measured, spans, https)
+        opened.set_result((measured, spans))
+        if console_listeners.has_public_port:
+            await https.load()
         if admin.port_keeper is not None:
             admin.port_keeper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_keeper.stop)
@@ -126,10 +138,12 @@ async def _open_client_listeners(
     certificates: Mapping[str, Certificate],
     measured: MetricSources,
     spans: SpanExporter | None,
+    https: HttpsFeature,
 ) -> None:
-    """Open the configured S3, website and K2V listeners, and register their shutdown in `stop`."""
+    """Open the configured S3, website and K2V listeners, and register their shutdown and that of
+    `https` in `stop`."""
     config = node.config
-    listeners: list[HttpListener] = []
+    listeners: list[HttpListener | HttpsFeature] = [https]
     stop.push_async_callback(drain_concurrently, listeners, node.background)
     if config.s3_api.api_bind_addr is not None:
         s3_server = await serve_s3(
@@ -161,7 +175,25 @@ async def _open_client_listeners(
         log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
 
 
-async def drain_concurrently(listeners: Iterable[HttpListener], background: Workers) -> None:
+async def _start_https(
+    node: Node, console_listeners: ConsoleListeners, opened: asyncio.Future[_Instruments]
+) -> HttpsService:
+    """Start the HTTPS service once the configured listeners are open, which take precedence."""
+    from garage_lite.server.https import PublicServices, start_https
+
+    measured, spans = await asyncio.shield(opened)
+
+    def instrument(service: S3Service | SiteService, name: str) -> Service:
+        service.counts = measured.listeners.setdefault(name, service.counts)
+        return service if spans is None else TracedService(service, spans.tracer, _TITLES[name])
+
+    services = PublicServices(_s3_context(node), _site_context(node), instrument)
+    return await start_https(node, console_listeners, services)
+
+
+async def drain_concurrently(
+    listeners: Iterable[HttpListener | HttpsFeature], background: Workers
+) -> None:
     """Drain all listeners and stop the workers concurrently, within one DRAIN_SECONDS period.
 
     If they were drained in sequence, a few stalled clients could make shutdown take several times

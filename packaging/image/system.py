@@ -20,7 +20,7 @@ PACKAGES: Final = (
     *("systemd-sysv", "udev", "dbus", "kmod", "initramfs-tools", "zstd"),
     *("systemd-resolved", "systemd-timesyncd", "avahi-daemon", "ca-certificates", "netbase"),
     *("iproute2", "iputils-ping", "wpasupplicant", "wireless-regdb", "openssh-server"),
-    *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades"),
+    *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades", "lego"),
 )
 RASPBERRY_PACKAGES: Final = ("raspi-firmware", "firmware-brcm80211", "busybox-static")
 HARDWARE: Final = {

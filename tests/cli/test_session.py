@@ -35,6 +35,10 @@ ELSEWHERE = {
         "tests/notifications, with a receiver",
     ),
     **dict.fromkeys(
+        (" ".join(path) for path in COMMANDS if path[0] == "domain"),
+        "tests/web/https, with a certificate authority",
+    ),
+    **dict.fromkeys(
         (f"cluster-key {verb}" for verb in ("list", "rotate", "import", "give-up")),
         "test_cluster_key.py",
     ),

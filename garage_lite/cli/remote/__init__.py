@@ -11,6 +11,7 @@ key            the `key` commands
 admin_token    the `admin-token` commands
 access         a bucket's policy, public access block and object ACLs
 blocks         the `block` commands
+domain         the `domain` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
 """

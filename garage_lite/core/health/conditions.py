@@ -49,6 +49,7 @@ class ConditionKind(Enum):
     """This node lacks blocks that it should store, and could not fetch them."""
     BACKUP_FAILED = "backup_failed"
     BACKUP_OVERDUE = "backup_overdue"
+    HTTPS_FAILED = "https_failed"
     NOTIFICATIONS_LATE = "notifications_late"
     NOTIFICATIONS_DROPPED = "notifications_dropped"
     CLUSTER_KEY_UNSAVED = "cluster_key_unsaved"
@@ -153,6 +154,8 @@ class Observations:
     compaction_error: str | None = None
     backup_error: str | None = None
     """The reason why the last scheduled backup failed."""
+    https_error: str | None = None
+    """The reason why a certificate was not renewed or the HTTPS port is closed."""
     overdue_backup: str | None = None
     """The folder of the scheduled backup, if that is overdue."""
     notification_lags: tuple[tuple[str, int], ...] = ()
@@ -253,6 +256,9 @@ def _local_conditions(
     if observed.overdue_backup is not None:
         detail = {**name, "path": observed.overdue_backup}
         yield HealthCondition(ConditionKind.BACKUP_OVERDUE, me, detail)
+    if observed.https_error is not None:
+        detail = {**name, "reason": observed.https_error}
+        yield HealthCondition(ConditionKind.HTTPS_FAILED, me, detail)
     yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:
         yield HealthCondition(

@@ -35,6 +35,7 @@ from garage_lite.web.admin.handlers import (
 )
 from garage_lite.web.admin.handlers.access import settings as access
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
+from garage_lite.web.admin.handlers.https import settings as https
 from garage_lite.web.admin.handlers.protection import object_lock, presets
 from garage_lite.web.admin.health import (
     alerts,
@@ -148,6 +149,10 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetBackupSchedule": _post(backups.set_schedule),
     "StartBackup": _post(backups.start, body=BodyForm.NONE),
     "VerifyBackup": _post(backups.verify, body=BodyForm.NONE),
+    "GetHttpsStatus": AdminOperation(https.get_status),
+    "SetHttpsSettings": _post(https.set_settings),
+    "DeleteHttpsSettings": _post(https.delete_settings, body=BodyForm.NONE),
+    "RenewCertificates": _post(https.renew),
     "GetClusterLayout": AdminOperation(layout.get_layout, query=("details",)),
     "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),

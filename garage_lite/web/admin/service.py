@@ -386,6 +386,11 @@ class _WebServer(BoundedServer):
         return response
 
 
+def bounded_server(handler: Handler) -> BoundedServer:
+    """Return a server with the limits of the admin port, for connections accepted elsewhere."""
+    return _WebServer(handler)
+
+
 class HttpPort:
     """A listening HTTP port, created by `open_port`."""
 

@@ -2,21 +2,40 @@
 
 They can be open before the node starts and stay open after it stops. The owner therefore uses the
 same address to set up a node and to find out why it does not start.
+
+Once a domain has been set, the router may forward port 80 to this node. From then on that port
+shows the console and the Admin API only to the local network, whatever the Host header says.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterable
-from functools import partial
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
+from aiohttp import web
+
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
+from garage_lite.web.console.auth.local_network import is_home_client
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.http.tls import Certificate
+from garage_lite.web.https.feature import DIRECTORY_NAME
 
 log = logging.getLogger("garage_lite.web.console.entrance")
+
+
+PublicResponse = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
+
+
+def not_found() -> web.Response:
+    """Return the response to a client that may not see the console."""
+    response = web.Response(status=404, text="Not found.\n")
+    response.force_close()
+    return response
 
 
 class ConsoleListeners:
@@ -26,6 +45,27 @@ class ConsoleListeners:
         self.console = console
         self.ports: dict[str, int] = {}
         """The open TCP ports, by requested address."""
+        self._files = LocalFiles()
+        self.http_port = 80
+        """The port that the internet reaches if this node has a domain."""
+        self.has_public_port = self._files.exists(f"{console.account.directory}/{DIRECTORY_NAME}")
+        """Whether a domain has ever been set."""
+        self.public_response: PublicResponse | None = None
+        """Answers the domain's requests on `http_port`, and returns None for others."""
+
+    async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        if self.has_public_port:
+            own = request.get_extra_info("sockname")
+            if own is None:  # the client has gone
+                return not_found()
+            if isinstance(own, tuple) and own[1] == self.http_port:
+                respond = self.public_response
+                if respond is not None and (response := await respond(request)) is not None:
+                    return response
+                router = await asyncio.to_thread(gateway, self._files)
+                if not is_home_client(request.remote, request.headers, own[0], router):
+                    return not_found()
+        return await serve(self.console, request)
 
     @contextlib.asynccontextmanager
     async def listen(
@@ -36,7 +76,7 @@ class ConsoleListeners:
         if address in self.ports:
             yield
             return
-        port = await open_port(partial(serve, self.console), address, certificate)
+        port = await open_port(self._serve, address, certificate)
         self.ports[address] = 0 if address.startswith("/") else port.port
         log.info("Admin API and console listen on %s", address)
         try:

@@ -12,6 +12,7 @@ import asyncio
 import logging
 import resource
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final, cast
@@ -19,7 +20,7 @@ from typing import Any, Final, cast
 from aiohttp import StreamReader, web
 
 from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
-from garage_lite.web.http.tls import HANDSHAKE_SECONDS, Certificate
+from garage_lite.web.http.tls import HANDSHAKE_SECONDS, ServerCertificates
 
 log: Final = logging.getLogger("garage_lite.web.connections")
 
@@ -57,6 +58,8 @@ class BoundedServer(web.Server):
         """Maps each connection to its raw socket transport, through which it can always be
         aborted."""
         self._warn_at = 0.0
+        self.after_handshake: Callable[[asyncio.BaseTransport], BoundedServer] | None = None
+        """Returns the server that takes over a TLS connection, which may be this one."""
 
     def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
         """Return the response to a request that aiohttp rejects, or None for aiohttp's own."""
@@ -67,7 +70,7 @@ class BoundedServer(web.Server):
         """A receive buffer that all TLS connections may share."""
         return memoryview(bytearray(TLS_BUFFER_BYTES))
 
-    def tls_protocol(self, certificate: Certificate) -> asyncio.BaseProtocol:
+    def tls_protocol(self, certificate: ServerCertificates) -> asyncio.BaseProtocol:
         """Return the protocol for a new TLS connection, which counts during its handshake too."""
         return _TlsHandshake(self, certificate)
 
@@ -208,7 +211,7 @@ class _TlsHandshake(asyncio.Protocol):
     could be neither counted nor evicted during its handshake.
     """
 
-    def __init__(self, server: BoundedServer, certificate: Certificate) -> None:
+    def __init__(self, server: BoundedServer, certificate: ServerCertificates) -> None:
         self._server = server
         self._certificate = certificate
         self._connection = cast(BoundedConnection, server())
@@ -236,6 +239,11 @@ class _TlsHandshake(asyncio.Protocol):
         if secured is None or raw.is_closing():
             self._server.leave(self._connection)
             return
+        choose = self._server.after_handshake
+        if choose is not None and (other := choose(secured)) is not self._server:
+            self._server.leave(self._connection)
+            self._connection = cast(BoundedConnection, other())
+            other.enter(self._connection, raw)
         cast(Any, secured).set_read_buffer_limits(TLS_UNREAD_BYTES_MAX)
         secured.set_protocol(self._connection)
         self._connection.connection_made(secured)

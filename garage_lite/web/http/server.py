@@ -31,7 +31,7 @@ from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import Endpoint, Service, TracedService
 from garage_lite.web.http.request import NO_REQUEST_ID, HttpExchange, SentResponse
 from garage_lite.web.http.response import encode_head
-from garage_lite.web.http.tls import Certificate
+from garage_lite.web.http.tls import Certificate, ServerCertificates
 
 KEEPALIVE_SECONDS: Final = 120
 LINGER_SECONDS: Final = 5
@@ -201,7 +201,7 @@ async def open_listener(
 
 
 async def listen(
-    web_server: BoundedServer, address: str, certificate: Certificate | None = None
+    web_server: BoundedServer, address: str, certificate: ServerCertificates | None = None
 ) -> asyncio.Server:
     """Listen on `host:port`, a Unix socket path or an inherited socket.
 

@@ -23,6 +23,7 @@ HANDSHAKE_SECONDS: Final = 20.0
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """Cipher suites for TLS 1.2. All TLS 1.3 suites are acceptable."""
 
+_REQUESTED_NAME: Final = "requested_name"
 _FileStats = tuple[tuple[int, ...], ...]
 
 
@@ -100,6 +101,44 @@ class Certificate:
         except ValueError as error:
             raise ConfigError(f"{key} can't be read: {error}") from error
         return context
+
+
+class CertificatesByName:
+    """Chooses a certificate by the name that the client asks for (SNI). If `find` returns None,
+    the handshake fails."""
+
+    def __init__(self, find: Callable[[str | None], Certificate | None]) -> None:
+        self._find = find
+        self.context = _empty_context()
+        self.context.sni_callback = self._select_context
+
+    def _select_context(
+        self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext
+    ) -> int | None:
+        name = name and name.lower().removesuffix(".")
+        certificate = self._find(name)
+        if certificate is None:
+            return ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
+        certificate._select_context(connection, name, context)
+        vars(connection)[_REQUESTED_NAME] = name
+        return None
+
+
+ServerCertificates = Certificate | CertificatesByName
+
+
+def requested_name(transport: asyncio.BaseTransport) -> str | None:
+    """Return the name for which `CertificatesByName` chose a connection's certificate."""
+    return getattr(transport.get_extra_info("ssl_object"), _REQUESTED_NAME, None)
+
+
+def is_certificate_bundle(pem: str) -> bool:
+    """Return whether the text holds certificates in PEM format, and no private key."""
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
+    except (ssl.SSLError, ValueError, TypeError):
+        return False
+    return "PRIVATE KEY" not in pem
 
 
 def _unreadable(error: OSError) -> ConfigError:

@@ -71,6 +71,8 @@ class SiteContext:
     log_requests: bool = True
     """Whether successful requests are logged too."""
     trusted_proxies: tuple[str, ...] = ()
+    alias_of: Callable[[str], str] | None = None
+    """Returns the bucket alias for a host, in place of the rule with `root_domain`."""
 
 
 async def serve_sites(
@@ -129,8 +131,10 @@ class SiteService:
         directory = self._context.directory
         if not directory.is_fresh:
             await directory.ensure_fresh()
+        alias_of = self._context.alias_of
+        alias = alias_of(domain) if alias_of else bucket_name(domain, self._context.root_domain)
         try:
-            bucket = await directory.find(bucket_name(domain, self._context.root_domain))
+            bucket = await directory.find(alias)
         except NoSuchBucket as error:
             raise NoSite from error
         if bucket.website.value is None:

@@ -172,6 +172,9 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
     without_door |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
+    # see tests/web/https
+    without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
+    without_door |= {"RenewCertificates"}
     # see test_bucket_restore.py
     without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}

@@ -16,6 +16,7 @@ know how a request arrived.
     bucket_config   CORS, lifecycle and website configuration as JSON
     protection/     Object Lock, vaults and keys that are limited to a prefix
     encryption      default encryption of buckets
+    https/          the domain and its certificates
     access_keys     S3 access keys
     tokens          admin tokens
 """

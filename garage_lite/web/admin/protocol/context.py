@@ -27,6 +27,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.workers.bucket_restore import BucketRestores
 from garage_lite.core.workers.registry import Workers
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
+from garage_lite.web.https.feature import HttpsFeature
 
 
 class DiskSpace(NamedTuple):
@@ -129,6 +130,8 @@ class AdminContext(StoreContext):
     config_text: Callable[[], str] = str
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
+    https: HttpsFeature | None = None
+    """The domain and its certificates. None if the node does not run as a process."""
     backups: Backups | None = None
     """None if the node does not run as a process."""
 

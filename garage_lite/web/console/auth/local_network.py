@@ -1,4 +1,5 @@
-"""Restricts claiming a node to clients that connect directly from its local network.
+"""Recognizes clients that connect directly from the local network. Only they may claim a node, or
+see the console on a port that the router forwards.
 
 An unclaimed node may be exposed to the Internet by accident, and scanners find such pages within
 minutes. This module does no I/O.
@@ -7,7 +8,7 @@ minutes. This module does no I/O.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import IPv6Address, ip_address, ip_network
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
 
 _LOCAL: Final = tuple(
@@ -31,14 +32,39 @@ def is_local_client(address: str | None, headers: Iterable[str]) -> bool:
     `headers` are the names of the request's headers. A header added by a proxy shows that the real
     client is elsewhere.
     """
-    if any(
-        name.lower() == "forwarded" or name.lower().startswith("x-forwarded-") for name in headers
-    ):
+    found = _parsed(address)
+    return found is not None and not _is_proxied(headers) and _is_private(found)
+
+
+def is_home_client(
+    address: str | None, headers: Iterable[str], own_address: str, router: str | None
+) -> bool:
+    """Like `is_local_client`, for a port that the router may forward.
+
+    The router itself is not local, because some routers put their own address on the connections
+    that they forward. A public IPv6 address is local if it is in the /64 of `own_address`.
+    """
+    found, own = _parsed(address), _parsed(own_address)
+    if found is None or _is_proxied(headers) or str(found) == router:
         return False
+    if isinstance(found, IPv6Address) and isinstance(own, IPv6Address):
+        return _is_private(found) or found.packed[:8] == own.packed[:8]
+    return _is_private(found)
+
+
+def _is_proxied(headers: Iterable[str]) -> bool:
+    return any(
+        name.lower() == "forwarded" or name.lower().startswith("x-forwarded-") for name in headers
+    )
+
+
+def _parsed(address: str | None) -> IPv4Address | IPv6Address | None:
     try:
         found = ip_address((address or "").partition("%")[0])
     except ValueError:
-        return False
-    if isinstance(found, IPv6Address) and found.ipv4_mapped is not None:
-        found = found.ipv4_mapped
-    return any(found in network for network in _LOCAL if network.version == found.version)
+        return None
+    return (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found
+
+
+def _is_private(address: IPv4Address | IPv6Address) -> bool:
+    return any(address in network for network in _LOCAL if network.version == address.version)

@@ -1,0 +1,54 @@
+"""The `domain` commands. See grammar.py."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.cli.shell.command import Positional, command, flag, value_option
+
+_NO_WAIT: Final = flag("--no-wait", "Do not wait for the certificates")
+
+DOMAIN: Final = (
+    command(
+        "domain status",
+        "Show this node's domain and its certificates",
+        run="remote.domain:status",
+    ),
+    command(
+        "domain set",
+        "Serve HTTPS under a domain, or change the given settings",
+        Positional("DOMAIN", "The S3 endpoint's name, such as example.org", required=False),
+        value_option("--email", "ADDRESS", "Your address, for the certificate authority"),
+        flag("--accept-terms", "Accept the certificate authority's terms of service"),
+        flag("--http", "Prove the names on port 80 (HTTP-01), which is the default"),
+        value_option("--dns", "PROVIDER", "Prove the names with DNS records (DNS-01)"),
+        value_option(
+            "--dns-credentials", "FILE", "File with NAME=value lines, or - for stdin", kind="file"
+        ),
+        value_option("--dns-resolver", "ADDRESS", "DNS server to ask instead of the system's"),
+        value_option("--dns-propagation-check", "on|off", "Wait for all name servers [on]"),
+        value_option("--public-console", "on|off", "Serve the console at console.DOMAIN [off]"),
+        value_option("--acme-directory", "URL", "Another certificate authority [Let's Encrypt]"),
+        value_option("--acme-ca", "FILE", "Root certificate of that server, as PEM", kind="file"),
+        _NO_WAIT,
+        run="remote.domain:set_domain",
+    ),
+    command(
+        "domain renew",
+        "Retry the certificates that have failed",
+        flag("--force", "Also replace the certificates that are not due"),
+        _NO_WAIT,
+        run="remote.domain:renew",
+    ),
+    command(
+        "domain remove",
+        "Stop serving HTTPS, and delete the settings and certificates",
+        flag("--yes", "Confirm the removal"),
+        run="remote.domain:remove",
+    ),
+    command(
+        "domain providers",
+        "List the DNS providers and their credentials",
+        run="remote.domain:providers",
+    ),
+)

@@ -1,0 +1,140 @@
+"""The `domain` commands: HTTPS settings and certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, or_dash, print_table
+from garage_lite.cli.shell.terminal import print_error, printable
+
+_FILE_BYTES_MAX: Final = 60_000
+_POLL_SECONDS: Final = 0.5
+_SWITCH: Final = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
+
+
+async def status(context: Context, api: Api) -> int:
+    return _print_status(await api.call("GetHttpsStatus"))
+
+
+async def set_domain(context: Context, api: Api) -> int:
+    values = context.values
+    if values["http"] and values["dns"] is not None:
+        raise CommandFailed("Give either --http or --dns.")
+    request = {
+        "domain": values["domain"],
+        "email": values["email"],
+        "acceptTerms": values["accept_terms"] or None,
+        "dnsProvider": values["dns"],
+        "dnsResolver": values["dns_resolver"],
+        "dnsPropagationCheck": _switch("--dns-propagation-check", values["dns_propagation_check"]),
+        "publicConsole": _switch("--public-console", values["public_console"]),
+        "directoryUrl": values["acme_directory"],
+    }
+    if values["http"] or values["dns"] is not None:
+        request["challenge"] = "http-01" if values["http"] else "dns-01"
+    if values["dns_credentials"] is not None:
+        request["dnsCredentials"] = parse_credentials(_read(values["dns_credentials"]))
+    if values["acme_ca"] is not None:
+        request["caCertificate"] = _read(values["acme_ca"])
+    return await _finish(context, api, await api.call("SetHttpsSettings", request, named=False))
+
+
+def _switch(option: str, text: str | None) -> bool | None:
+    if text is not None and text.lower() not in _SWITCH:
+        raise CommandFailed(f"{option} must be on or off.")
+    return None if text is None else _SWITCH[text.lower()]
+
+
+def _read(path: str) -> str:
+    try:
+        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
+            content = file.read(_FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
+    if len(content) > _FILE_BYTES_MAX:
+        raise CommandFailed(f"{path} is larger than {_FILE_BYTES_MAX} bytes.")
+    return content.decode("utf-8-sig", "replace")
+
+
+def parse_credentials(text: str) -> dict[str, str]:
+    """Parse `NAME=value` lines, as written for a shell or for Docker. Raises CommandFailed."""
+    found = {}
+    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+        if not line or line.startswith("#"):
+            continue
+        name, equals, value = (part.strip() for part in line.removeprefix("export ").partition("="))
+        if not equals or not name.isidentifier() or not name.isupper():
+            raise CommandFailed(f"Line {number} of the credentials is not of the form NAME=value.")
+        is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
+        found[name] = value[1:-1] if is_quoted else value
+    return found
+
+
+async def renew(context: Context, api: Api) -> int:
+    request = {"force": bool(context.values["force"])}
+    return await _finish(context, api, await api.call("RenewCertificates", request, named=False))
+
+
+async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
+    """Wait until each certificate has been tried once, unless --no-wait, and print the status."""
+    waiting = {each["name"] for each in found["certificates"] if each["isBusy"]}
+    if waiting and not context.values["no_wait"]:
+        print("Waiting for the certificate authority. The node goes on if you press Ctrl-C.")
+        sys.stdout.flush()
+        while waiting:
+            await asyncio.sleep(_POLL_SECONDS)
+            found = await api.call("GetHttpsStatus")
+            waiting &= {each["name"] for each in found["certificates"] if each["isBusy"]}
+    return _print_status(found)
+
+
+async def remove(context: Context, api: Api) -> None:
+    if not context.values["yes"]:
+        raise CommandFailed("Add --yes to stop serving HTTPS and delete the certificates.")
+    await api.call("DeleteHttpsSettings")
+    print("This node has no domain now. You can stop forwarding ports 80 and 443 to it.")
+
+
+async def providers(context: Context, api: Api) -> None:
+    rows: list[Row] = [("Provider", "Name", "Credentials")]
+    for each in (await api.call("GetHttpsStatus"))["dnsProviders"]:
+        names = [*each["required"], *(f"[{name}]" for name in each["optional"])]
+        rows.append((each["code"], each["name"], " ".join(names)))
+    print_table(rows)
+
+
+def _print_status(found: dict[str, Any]) -> int:
+    """Print the status. Return 1 if it has an error that is not being retried right now."""
+    settings, errors = found["settings"], list(found["errors"])
+    if settings is None:
+        print("No domain is set. Set one with `garage-lite domain set`.")
+    else:
+        console = found["consoleUrl"] or "not available yet"
+        print_table(
+            [
+                ("Domain:", settings["domain"]),
+                ("Challenge:", f"{settings['challenge']} {settings['dnsProvider'] or ''}".strip()),
+                ("Authority:", settings["directoryUrl"]),
+                ("S3 endpoint:", found["s3Url"] or "not available yet"),
+                ("Console:", console if settings["publicConsole"] else "not public"),
+                *(
+                    (f"Website {each['bucket']}:", each["url"] or "not available yet")
+                    for each in found["websites"]
+                ),
+            ]
+        )
+        rows: list[Row] = [("Certificate", "State", "Expires", "Next order")]
+        for each in found["certificates"]:
+            when = "now" if each["isBusy"] else each["nextAttemptAt"]
+            rows.append((each["name"], each["state"], or_dash(each["expiresAt"]), when))
+            if each["error"] and not each["isBusy"]:
+                errors.append(f"{each['name']}: {each['error']}")
+        print()
+        print_table(rows)
+    for error in errors:
+        print_error(printable(error))
+    return 1 if errors else 0

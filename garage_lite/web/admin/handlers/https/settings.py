@@ -1,0 +1,132 @@
+"""Operations on this node's HTTPS settings. None of them returns a DNS credential or a key."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError, Malformed
+from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
+
+if TYPE_CHECKING:
+    from garage_lite.web.https.service import HttpsService
+    from garage_lite.web.https.settings import HttpsSettings
+
+_TEXTS: Final = {
+    "domain": "domain",
+    "email": "email",
+    "challenge": "challenge",
+    "dnsProvider": "dns_provider",
+    "dnsResolver": "dns_resolver",
+    "directoryUrl": "directory_url",
+    "caCertificate": "ca_certificate",
+}
+_FLAGS: Final = {
+    "acceptTerms": "accept_terms",
+    "dnsPropagationCheck": "dns_propagation_check",
+    "publicConsole": "public_console",
+}
+
+
+async def _service(context: AdminContext) -> HttpsService:
+    if context.https is None:
+        raise AdminError("NotImplemented", "This node serves no HTTPS.")
+    return await asyncio.shield(context.https.load())
+
+
+async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    return await _status(context, await _service(context))
+
+
+async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
+    """Change the given settings and keep the others. Certificates follow in the background."""
+    changes: dict[str, Any] = {
+        **{name: fields.text(member) for member, name in _TEXTS.items() if fields.has(member)},
+        **{name: fields.flag(member) for member, name in _FLAGS.items() if fields.has(member)},
+    }
+    credentials = fields.raw("dnsCredentials")
+    fields.end()
+    if credentials is not None:
+        values = AdminFields(credentials, "dnsCredentials")
+        if not all(isinstance(name, str) for name in credentials):
+            raise Malformed("the names in dnsCredentials must be strings")
+        changes["dns_credentials"] = {name: values.text(name) for name in credentials}
+    service = await _service(context)
+    # A caller that disconnects must not leave a change half done.
+    await asyncio.shield(service.change(lambda old: _changed(old, changes)))
+    return await _status(context, service)
+
+
+def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
+    """Apply the changes. What was given for another provider or another CA is dropped."""
+    if changes.get("challenge", old.challenge) != old.challenge:
+        old = replace(old, dns_provider="", dns_resolver="", dns_propagation_check=True)
+        old = replace(old, dns_credentials={})
+    if changes.get("dns_provider", old.dns_provider) != old.dns_provider:
+        old = replace(old, dns_credentials={})
+    if changes.get("directory_url", old.directory_url) != old.directory_url:
+        old = replace(old, accept_terms=False, ca_certificate="")
+    return replace(old, **changes)
+
+
+async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    service = await _service(context)
+    await asyncio.shield(service.remove())
+    return await _status(context, service)
+
+
+async def renew(context: AdminContext, fields: AdminFields) -> Any:
+    """Retry what has failed. With `force`, also replace the certificates that are not due."""
+    force = fields.flag("force")
+    fields.end()
+    service = await _service(context)
+    await asyncio.shield(service.retry(force=force))
+    return await _status(context, service)
+
+
+async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any]:
+    from garage_lite.web.https.providers import PROVIDERS
+
+    has_lego = await service.has_lego()
+    settings, now_ms = service.settings, context.now_ms()
+    return {
+        "settings": settings
+        and {
+            **{member: getattr(settings, name) or None for member, name in _TEXTS.items()},
+            **{member: getattr(settings, name) for member, name in _FLAGS.items()},
+            "dnsCredentialNames": sorted(settings.dns_credentials),
+        },
+        "s3Url": service.s3_url(),
+        "consoleUrl": service.console_url(),
+        "websites": [
+            {"bucket": alias, "host": host, "url": service.site_url(alias)}
+            for alias, host in service.websites()
+        ],
+        "certificates": [
+            {
+                "name": each.name,
+                "state": each.record.state(now_ms),
+                "isBusy": each.is_busy,
+                "expiresAt": format_optional_date(each.record.expires_ms or None),
+                "nextAttemptAt": format_optional_date(each.due_ms),
+                "error": each.record.error or None,
+            }
+            for each in service.certificates()
+        ],
+        "errors": service.errors(),
+        "isLegoInstalled": has_lego,
+        "dnsProviders": [
+            {
+                "code": code,
+                "name": provider.title,
+                "required": list(provider.required),
+                "optional": list(provider.optional),
+                "inDebian12": provider.in_debian_12,
+            }
+            for code, provider in PROVIDERS.items()
+        ],
+    }

@@ -1,0 +1,14 @@
+"""HTTPS under the owner's domain: certificates from an ACME CA, and S3 and websites on one port.
+
+Only `feature` is imported by a node that has no domain.
+
+    feature       what the rest of the node knows about HTTPS; loads the service on first use
+    settings      the saved settings and their validation
+    providers     the DNS providers for DNS-01, and the variables that each accepts
+    names         which host name serves what, and which certificates are needed
+    schedule      when to renew, to retry and to alert
+    lego          runs the ACME client
+    certificates  the stored certificates
+    router        passes a request on the HTTPS port to S3 or to a website
+    service       applies the settings and keeps the certificates current
+"""
