@@ -181,7 +181,6 @@ def test_limits() -> None:
         "an object's key": f"{limits.KEY_BYTES_MAX:,} bytes",
         "user metadata": f"{limits.METADATA_BYTES_MAX // KIB} KiB",
         "one PUT, or one part": f"{limits.PUT_BYTES_MAX // GIB} GiB",
-        "a part, but the last": f"at least {limits.PART_BYTES_MIN // MIB} MiB",
         "parts of an upload": f"{limits.PART_NUMBER_MAX:,}",
         "an object": f"{limits.OBJECT_BYTES_MAX // TIB} TiB",
         "a page of a listing": f"{limits.LIST_KEYS_MAX:,} keys",

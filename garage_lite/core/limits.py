@@ -20,7 +20,6 @@ METADATA_BYTES_MAX: Final = 2 * KIB
 PUT_BYTES_MAX: Final = 5 * GIB
 """Maximum size of one PUT, one copy or one part."""
 OBJECT_BYTES_MAX: Final = 5 * TIB
-PART_BYTES_MIN: Final = 5 * MIB
 PART_NUMBER_MAX: Final = 10_000
 LIST_KEYS_MAX: Final = 1000
 DELETE_KEYS_MAX: Final = 1000

@@ -1,7 +1,7 @@
 """Validates and evaluates the CORS configuration of a bucket.
 
-The rules follow AWS, with Garage's extensions: the methods `*`, SEARCH and OPTIONS, and a bare `*`
-in ExposeHeader. The first rule that matches the origin, the method and every requested header
+The rules follow AWS, with Garage's extensions: the method `*`, methods that S3 does not use, and
+`*` in ExposeHeader. The first rule that matches the origin, the method and every requested header
 decides the whole request. The S3, website and K2V services all use this module. It must not know
 XML or JSON.
 """
@@ -20,7 +20,9 @@ MAX_AGE_SECONDS_MAX: Final = 2**31 - 1
 REQUESTED_HEADERS_MAX: Final = 100
 """A preflight that requests more headers is rejected. Preflights need no credentials, so they must
 stay cheap."""
-METHODS: Final = frozenset(["GET", "PUT", "HEAD", "POST", "DELETE", "SEARCH", "OPTIONS", "*"])
+METHODS: Final = frozenset(
+    ["GET", "PUT", "HEAD", "POST", "DELETE", "SEARCH", "OPTIONS", "PATCH", "CONNECT", "TRACE", "*"]
+)
 
 _TOKEN: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", re.ASCII).fullmatch
 """Matches a header name (RFC 9110, section 5.6.2), which may contain `*`."""
@@ -82,11 +84,6 @@ def _check_rule(rule: CorsRule) -> None:
         _check_wildcard("AllowedHeader", name)
         _check_name("AllowedHeader", name)
     for name in rule.get("expose", []):
-        if "*" in name and name != "*":
-            raise InvalidSetting(
-                f'ExposeHeader "{name}" contains wildcard.'
-                " We currently do not support wildcard for ExposeHeader."
-            )
         _check_name("ExposeHeader", name)
     if not 0 <= rule.get("max_age", 0) <= MAX_AGE_SECONDS_MAX:
         raise InvalidSetting("MaxAgeSeconds must be a number of seconds.")

@@ -25,7 +25,7 @@ RULES_MAX: Final = 1000
 DOCUMENT_CHARACTERS_MAX: Final = 128 * 1024
 ID_CHARACTERS_MAX: Final = 255
 DAYS_MAX: Final = 2**31 - 1
-NEWER_VERSIONS_MAX: Final = 100
+NEWER_VERSIONS_MAX: Final = 2**31 - 1
 DAY_MS: Final = 86_400_000
 
 _DATE: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:T00:00:00(?:\.0+)?(?:Z|[+-]00:00)?)?").fullmatch
@@ -120,7 +120,7 @@ def _check(rule: LifecycleRule) -> None:
     )
     newer = rule.get("newer_noncurrent")
     if newer is not None and not 1 <= newer <= NEWER_VERSIONS_MAX:
-        raise InvalidArgument("'NewerNoncurrentVersions' must be a positive integer up to 100")
+        raise InvalidArgument("'NewerNoncurrentVersions' must be a positive integer")
     if "abort_days" in rule and (larger is not None or smaller is not None):
         raise InvalidSetting(
             "AbortIncompleteMultipartUpload cannot be specified with ObjectSize filters"

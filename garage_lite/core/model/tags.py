@@ -16,15 +16,12 @@ OBJECT_TAGS_MAX: Final = 10
 BUCKET_TAGS_MAX: Final = 50
 KEY_CHARACTERS_MAX: Final = 128
 VALUE_CHARACTERS_MAX: Final = 256
-RESERVED_PREFIX: Final = "aws:"
 ATTRIBUTE: Final = "tags"
 """Name of the version attribute that holds the tags."""
 
 _UNTAGGED: Final[LwwMap[Any]] = LwwMap()
-_MARKS: Final = frozenset("_.:/=+-@")
-_CATEGORIES: Final = frozenset("LNZ")
-"""Tags may contain letters, digits and spaces of any script, and a few punctuation marks ("Object
-tagging", Amazon S3 User Guide)."""
+_FORBIDDEN_CATEGORIES: Final = ("Cc", "Cs")
+"""Control characters, and the surrogates that stand for bytes that are not UTF-8."""
 
 
 class Tag(NamedTuple):
@@ -55,12 +52,13 @@ def check(tag: Tag) -> None:
         raise InvalidTag("The TagKey you have provided is invalid")
     if len(tag.value) > VALUE_CHARACTERS_MAX or not _allowed(tag.value):
         raise InvalidTag("The TagValue you have provided is invalid")
-    if tag.key.startswith(RESERVED_PREFIX):
-        raise InvalidTag("System tags cannot be added/updated by requester")
 
 
 def _allowed(text: str) -> bool:
-    return all(one in _MARKS or unicodedata.category(one)[0] in _CATEGORIES for one in text)
+    return all(
+        unicodedata.category(one) not in _FORBIDDEN_CATEGORIES and one not in "\ufffe\uffff"
+        for one in text
+    )
 
 
 def document(tags: Sequence[Tag]) -> list[list[str]]:

@@ -119,8 +119,8 @@ class CopyPartRequest:
     upload_id: VersionId
     number: int
     first: int | None = None
-    """Byte range of the source, inclusive as in x-amz-copy-source-range. None copies the whole
-    source."""
+    """Byte range of the source, inclusive as in x-amz-copy-source-range. Without `last`, it
+    extends to the end. Without `first`, it is the last `last` bytes, or else the whole source."""
     last: int | None = None
     customer_key: CustomerKey | None = None
 
@@ -343,9 +343,12 @@ def _range_of(request: CopyPartRequest, source: ObjectVersion) -> tuple[int, int
     """Return the start and the exclusive end of the range. Raises InvalidRange or
     NotAllowedHere."""
     start, end = 0, source.size
-    if request.first is not None and request.last is not None:
-        start, end = request.first, request.last + 1
-        if not start < end <= source.size:
+    if request.first is not None or request.last is not None:
+        if request.first is None:
+            start = end - (request.last or 0)
+        else:
+            start, end = request.first, end if request.last is None else request.last + 1
+        if not 0 <= start < end <= source.size:
             raise InvalidRange(
                 f"Range specified is not valid for source object of size: {source.size}",
                 source.size,

@@ -193,6 +193,7 @@ async def _dispatch(
         await directory.fetch_latest()
         authenticate(context, verifier, request)
     _check_layout(context)
+    request.normalize()
     try:
         authorize(context, request)
     except NoSuchBucket:

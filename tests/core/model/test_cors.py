@@ -125,7 +125,7 @@ def test_every_answer_of_a_bucket_with_rules_varies_by_origin() -> None:
 @pytest.mark.parametrize(
     "fields",
     [
-        {"methods": ["PATCH"]},
+        {"methods": ["FETCH"]},
         {"methods": ["get"]},
         {"methods": []},
         {"origins": []},
@@ -136,7 +136,7 @@ def test_every_answer_of_a_bucket_with_rules_varies_by_origin() -> None:
         {"headers": ["*-*"]},
         {"headers": ["a:b"]},
         {"headers": [""]},
-        {"expose": ["x-*"]},
+        {"expose": ["x y"]},
         {"expose": ["a\nb"]},
         {"max_age": -1},
         {"max_age": 2**31},

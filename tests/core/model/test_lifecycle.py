@@ -167,7 +167,7 @@ def test_every_rule_gets_an_id_of_its_own() -> None:
         ({"days": 0}, InvalidArgument),
         ({"days": 2**31}, InvalidArgument),
         ({"noncurrent_days": 0}, InvalidArgument),
-        ({"noncurrent_days": 1, "newer_noncurrent": 101}, InvalidArgument),
+        ({"noncurrent_days": 1, "newer_noncurrent": 2**31}, InvalidArgument),
         ({"noncurrent_days": 1, "newer_noncurrent": 0}, InvalidArgument),
         ({"abort_days": 0}, InvalidArgument),
         ({"abort_days": 1, "larger_than": 1}, InvalidSetting),

@@ -28,12 +28,11 @@ def test_what_may_be_a_tag(tag: Tag) -> None:
     [
         (Tag("", "v"), "TagKey"),
         (Tag("k" * 129, "v"), "TagKey"),
-        (Tag("a&b", "v"), "TagKey"),
+        (Tag("a\udcffb", "v"), "TagKey"),
         (Tag("a\tb", "v"), "TagKey"),
         (Tag("k", "v" * 257), "TagValue"),
         (Tag("k", "a\nb"), "TagValue"),
-        (Tag("k", "\U0001f600"), "TagValue"),
-        (Tag("aws:k", "v"), "System tags"),
+        (Tag("k", "\uffff"), "TagValue"),
     ],
 )
 def test_what_is_no_tag(tag: Tag, what: str) -> None:

@@ -50,7 +50,7 @@ from tests.stored_blocks import Stored, stored_copies
 
 BLOCK = 1000
 """Block size for tests, chosen so that objects with many blocks stay small."""
-OPTIONS = StoreOptions(block_bytes=BLOCK, inline_bytes=100, part_bytes_min=0)
+OPTIONS = StoreOptions(block_bytes=BLOCK, inline_bytes=100)
 
 
 class Bytes:

@@ -88,9 +88,6 @@ def test_whether_anything_is_left_in_a_folder() -> None:
 
 def test_a_copy_of_many_parts() -> None:
     async def test(cluster: Cluster) -> None:
-        assert cluster.nodes[0].running is not None
-        storage = cluster.nodes[0].running.storage
-        storage.options = replace(storage.options, part_bytes_min=1)
         upload = await begun(cluster)
         bodies = [b"part %d" % number for number in range(50)]
         parts = (part(cluster, 0, upload, *one) for one in enumerate(bodies, 1))

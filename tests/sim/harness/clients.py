@@ -213,8 +213,7 @@ class Client:
         """Copy an object as two parts, split at a random offset."""
 
         async def parts(node: Node) -> tuple[int, CompleteRequest]:
-            storage, key = node.storage, target.encode()
-            storage.options = replace(storage.options, part_bytes_min=1)
+            key = target.encode()
             upload, _ = await node.uploads.create(CreateUploadRequest(self.bucket, key, "GK"))
             named = CopySource(self.bucket.id, source.encode())
             whole = CopyPartRequest(named, self.bucket, key, upload, 1)

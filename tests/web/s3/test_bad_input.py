@@ -128,9 +128,10 @@ async def test_anonymous_and_unreadable_requests(w: S3World) -> None:
     assert (await once(w, request_bytes("OPTIONS", "/bucket", asked))).status == 403
 
 
-async def test_a_missing_length(w: S3World) -> None:
-    answer = await once(w, put_head(w, {}))
-    assert (answer.status, answer.code) == (411, "MissingContentLength")
+async def test_a_missing_length_is_an_empty_body(w: S3World) -> None:
+    digest = base64.b64encode(md5(b"content").digest()).decode()
+    answer = await once(w, put_head(w, {"content-md5": digest}))
+    assert (answer.status, answer.code) == (400, "BadDigest")
 
 
 async def test_a_truncated_body(w: S3World) -> None:
@@ -243,7 +244,7 @@ async def test_nested_xml_is_refused_at_once(w: S3World) -> None:
     answer = await w.call("POST", "/bucket", "delete=", body=body, headers=headers)
     assert (answer.status, answer.code) == (400, "MalformedXML")
     assert time.monotonic() - began < 2
-    big = b"<Delete>" + b" " * (2 << 20) + b"</Delete>"
+    big = b"<Delete>" + b" " * (3 << 20) + b"</Delete>"
     headers = {"content-md5": base64.b64encode(md5(big).digest()).decode()}
     answer = await w.call("POST", "/bucket", "delete=", body=big, headers=headers)
     assert answer.status == 400
@@ -254,7 +255,6 @@ async def test_bad_arguments(w: S3World) -> None:
         ("/bucket", "list-type=2&max-keys=blah", "InvalidArgument"),
         ("/bucket", "list-type=2&max-keys=-1", "InvalidArgument"),
         ("/bucket", "continuation-token=nonsense&list-type=2", "InvalidArgument"),
-        ("/bucket", "encoding-type=base64", "InvalidArgument"),
         ("/bucket", "prefix=a&prefix=b", "InvalidArgument"),
         ("/bucket", "acl=&policy=", "NoSuch"),
         ("/bucket/k", "uploadId=none", "NoSuchUpload"),

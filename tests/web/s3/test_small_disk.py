@@ -23,7 +23,7 @@ from tests.web.world import S3World
 DISK_MIB = 24
 OBJECT_BYTES = 700 * KIB
 OBJECTS_MAX = 2 * DISK_MIB
-OPTIONS = StoreOptions(block_bytes=64 * KIB, inline_bytes=3 * KIB, part_bytes_min=0)
+OPTIONS = StoreOptions(block_bytes=64 * KIB, inline_bytes=3 * KIB)
 
 
 async def eat(w: S3World) -> None:

@@ -28,6 +28,14 @@ _IAM_ARN: Final = "arn:aws:iam::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 _NEGATABLE: Final = ("Principal", "Action", "Resource")
 _FIELDS: Final = ("Sid", "Effect", "Condition", *_NEGATABLE, *(f"Not{n}" for n in _NEGATABLE))
+_WITHOUT_EFFECT: Final = (
+    "s3:CreateBucket",
+    "s3:HeadBucket",
+    "s3:ListAllMyBuckets",
+    "s3:ListenBucketNotification",
+    "s3:ListenNotification",
+)
+"""Actions that policies for MinIO allow beside others. No bucket policy decides them here."""
 
 
 def policy_text(body: bytes) -> str:
@@ -68,12 +76,12 @@ def parse_policy(text: str, bucket_names: Collection[str] | None = None) -> Poli
         raise _invalid_json(error) from None
     except RecursionError:
         raise MalformedPolicy("Policies must be valid JSON: Nested too deeply") from None
-    _check_fields(root, ("Version", "Id", "Statement"), "A policy")
+    _check_fields(root, ("Version", "Id", "ID", "Statement"), "A policy")
     if root.get("Version", _VERSIONS[0]) not in _VERSIONS:
         raise MalformedPolicy("The policy must contain a valid version string")
     found = root.get("Statement")
     found = [found] if isinstance(found, dict) else found
-    if not isinstance(found, list) or not found:
+    if not isinstance(found, list):
         raise MalformedPolicy("Missing required field Statement")
     statements = []
     for number, members in enumerate(found, 1):
@@ -119,7 +127,10 @@ def _statement(members: Any, bucket_names: Collection[str] | None) -> Statement:
         raise MalformedPolicy("NotPrincipal can only be used with the Effect Deny")
     key_ids = _key_ids(principal)
     action, not_action = _either(members, "Action")
-    groups = [_matching_actions(pattern) for pattern in _texts(action, "Action")]
+    patterns = _texts(action, "Action")
+    if not deny and not not_action:
+        patterns = [each for each in patterns if each not in _WITHOUT_EFFECT] or patterns
+    groups = [_matching_actions(pattern) for pattern in patterns]
     resource, not_resource = _either(members, "Resource")
     resources = [_resource(arn, bucket_names) for arn in _texts(resource, "Resource")]
     on_bucket = any(whole for whole, _ in resources)

@@ -33,7 +33,6 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     BadDigest,
     EntityTooLarge,
-    EntityTooSmall,
     InvalidArgument,
     InvalidPart,
     InvalidPartOrder,
@@ -133,7 +132,7 @@ async def complete(
     """Make the parts the current version of the key. It is durable on return.
 
     A repeated request gets the original result. Raises NoSuchUpload, InvalidPartOrder, InvalidPart,
-    EntityTooSmall, EntityTooLarge, BadDigest, NotAllowedHere (the size differs from the declared
+    EntityTooLarge, BadDigest, NotAllowedHere (the size differs from the declared
     one), PreconditionFailed, NoSuchKey or QuotaExceeded. In these cases the upload is unchanged.
     `lists_by_etag` says whether every node can read part lists that are stored under an ETag.
     """
@@ -156,7 +155,7 @@ async def complete(
         planned = await asyncio.get_running_loop().run_in_executor(
             storage.pool, _plan_completion, request, rows, lists_by_etag and not exclusive
         )
-        _check_sizes(planned.entries, storage.options.part_bytes_min, request.size)
+        _check_sizes(planned.entries, request.size)
         version = _version(storage, request, upload, planned)
         stamp = _version_timestamp(storage, request, upload, above)
 
@@ -349,9 +348,7 @@ def _select_parts(claims: Sequence[CompletedPart], stored: Mapping[int, bytes]) 
     return entries
 
 
-def _check_sizes(entries: Sequence[PartEntry], smallest: int, announced: int | None) -> None:
-    if any(entry.size < smallest for entry in entries[:-1]):
-        raise EntityTooSmall
+def _check_sizes(entries: Sequence[PartEntry], announced: int | None) -> None:
     size = sum(entry.size for entry in entries)
     if size > OBJECT_BYTES_MAX:
         raise EntityTooLarge

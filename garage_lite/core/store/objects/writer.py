@@ -50,7 +50,6 @@ from garage_lite.core.limits import (
     BLOCK_BYTES,
     BLOCKS_IN_FLIGHT_PER_REQUEST,
     INLINE_BYTES_MAX,
-    PART_BYTES_MIN,
     PENDING_LEASE_MS,
     UPLOAD_BATCH_BLOCKS,
     UPLOAD_BATCH_BYTES,
@@ -103,7 +102,6 @@ class WriteFunction(Protocol):
 class StoreOptions:
     block_bytes: int = BLOCK_BYTES
     inline_bytes: int = INLINE_BYTES_MAX
-    part_bytes_min: int = PART_BYTES_MIN
     compress: bool = True
     blocks_in_flight: int = BLOCKS_IN_FLIGHT_PER_REQUEST
     """Maximum batches of one stream in flight."""

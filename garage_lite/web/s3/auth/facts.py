@@ -54,7 +54,7 @@ class RequestFacts:
         elif key == conditions.COPY_SOURCE:
             copies = request.operation.name in ("CopyObject", "UploadPartCopy")
             source = request.header("x-amz-copy-source") if copies else None
-            value = source and unquote_plus(source).removeprefix("/")
+            value = source and unquote_plus(source).lstrip("/")
         elif key.startswith(conditions.EXISTING_TAG):
             tags = from_attributes(self.version.attributes) if self.version else ()
             value = dict(tags).get(key.removeprefix(conditions.EXISTING_TAG))

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied
-from garage_lite.core.model.object_lock.configuration import LockMode
+from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
 from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock, lock_of
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.objects.lock.changes import require_future, require_lock
@@ -44,6 +44,8 @@ def requested_lock(
     """
     mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(LEGAL_HOLD)
     if mode is None and until is None and hold is None:
+        return NO_LOCK
+    if mode is None and until is None and hold == "OFF" and not is_lock_enabled(request.bucket):
         return NO_LOCK
     require_lock(request.bucket)
     retention = None

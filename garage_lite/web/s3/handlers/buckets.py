@@ -49,7 +49,7 @@ async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
                 if name.startswith(prefix):
                     names[name] = bucket.created_ms
     after = _decode_token(request.query.get("continuation-token"))
-    limit = request.number("max-buckets", BUCKETS_PAGE_MAX, 1, BUCKETS_PAGE_MAX)
+    limit = request.number("max-buckets", 0, 0, BUCKETS_PAGE_MAX) or BUCKETS_PAGE_MAX
     ordered = sorted(name for name in names if name > after)
     page, more = ordered[:limit], len(ordered) > limit
     rows = "".join(
@@ -86,11 +86,18 @@ def _decode_token(token: str | None) -> str:
 
 _IDEMPOTENT_CREATE_REGION: Final = "us-east-1"
 """The only AWS region in which creating a bucket that one already owns is not an error."""
+_ACCESS_HEADERS: Final = ("x-amz-acl", "x-amz-grant-", "x-amz-object-lock-")
+"""The headers of uploads that would promise something about a new bucket. Others are ignored."""
 
 
 async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
-    """Create a bucket under a free global name, and give the key all permissions on it."""
-    check_supported_headers(request.headers)
+    """Create a bucket under a free global name, and give the key all permissions on it.
+
+    Any LocationConstraint is accepted, because a cluster has one region.
+    """
+    check_supported_headers(
+        {name: value for name, value in request.headers.items() if name.startswith(_ACCESS_HEADERS)}
+    )
     object_lock = creates_with_lock(request)
     body = await request.body.read_all(XML_BYTES_MAX)
     region = context.settings.region
@@ -100,13 +107,6 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     ownership = _ownership(request)
     if body.strip():
         root = parse_body(body, "CreateBucketConfiguration")
-        constraint = (root.value("LocationConstraint") or "").strip()
-        if constraint not in ("", region):
-            raise S3Error(
-                "IllegalLocationConstraintException",
-                f"The {constraint} location constraint is incompatible for the region specific"
-                f" endpoint this request was sent to. Expected {region}.",
-            )
         if (tags := root.child("Tags")) is not None:
             settings["tags"] = document(checked(read_tags(tags), BUCKET_TAGS_MAX)) or None
     assert request.bucket_name is not None
@@ -130,12 +130,10 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
 
 
 def _ownership(request: S3Request) -> Ownership | None:
-    """Return the object ownership of a new bucket. Raises InvalidArgument or AclConflict."""
+    """Return the object ownership of a new bucket. Raises AclConflict."""
     text = request.header("x-amz-object-ownership")
-    if text is None:
+    if text is None or text not in list(Ownership):
         return None
-    if text not in list(Ownership):
-        raise S3Error("InvalidArgument", "The x-amz-object-ownership header is not valid.")
     if text == Ownership.ENFORCED and request.header("x-amz-acl") == PUBLIC_READ:
         raise AclConflict
     return Ownership(text)
@@ -180,10 +178,10 @@ async def get_bucket_versioning(context: S3Context, request: S3Request) -> HttpR
 async def put_bucket_versioning(context: S3Context, request: S3Request) -> HttpResponse:
     """Set versioning to Enabled or Suspended. As in AWS, it can never be turned off again."""
     root = parse_body(await request.body.read_all(XML_BYTES_MAX), "VersioningConfiguration")
-    if (root.value("MfaDelete") or "").strip() == "Enabled":
+    if (root.value("MfaDelete") or "").strip().title() == "Enabled":
         raise S3Error("NotImplemented", "MFA delete is not implemented.")
     states = {"Enabled": Versioning.ENABLED, "Suspended": Versioning.SUSPENDED}
-    state = states.get((root.value("Status") or "").strip())
+    state = states.get((root.value("Status") or "").strip().title())
     if state is None:
         raise malformed_xml()
     await context.buckets.set_versioning(request.bucket.id, state)

@@ -7,15 +7,16 @@ from collections.abc import Iterator
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.copy import NOT_COPIED, CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
-from garage_lite.web.s3.auth.permissions import check_owner
+from garage_lite.web.s3.auth.permissions import check_owner, denial, is_allowed
 from garage_lite.web.s3.handlers.access.objects import source_check
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
-from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
+from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
 from garage_lite.web.s3.handlers.put import require_whole_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -95,17 +96,17 @@ def _replaces(request: S3Request, what: str) -> bool:
 
 
 async def upload_part_copy(context: S3Context, request: S3Request) -> HttpResponse:
-    check_supported_headers(request.headers)
+    await check_upload_step(context, request)
     number = part_number(request)
-    bounds = parse_copy_range(request.header("x-amz-copy-source-range"))
+    first, last = parse_copy_range(request.header("x-amz-copy-source-range"))
     copy = CopyPartRequest(
         source=await _source(context, request),
         bucket=request.bucket,
         key=request.key,
         upload_id=upload_id_from(request.query["uploadId"]),
         number=number,
-        first=bounds[0] if bounds else None,
-        last=bounds[1] - 1 if bounds else None,
+        first=first,
+        last=last,
         customer_key=customer_key(request.header),
     )
     with _source_errors(copy.source):
@@ -143,11 +144,19 @@ def _source_headers(source: ObjectVersion) -> list[tuple[str, str]]:
 
 async def _source(context: S3Context, request: S3Request) -> CopySource:
     """Resolve x-amz-copy-source. Raises InvalidArgument, NoSuchBucket or AccessDenied."""
-    bucket_name, key, version_id = parse_copy_source(request.header("x-amz-copy-source") or "")
+    text = request.header("x-amz-copy-source") or ""
+    bucket_name, key, version_id = parse_copy_source(text)
     try:
         bucket = await context.directory.find(bucket_name, request.access_key.id)
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
+    if "+" in text and not await _exists(context, bucket, key, version_id):
+        # Garage and MinIO read a plus sign literally, so their clients need not encode it. A policy
+        # may test the header, so the write is authorized again.
+        request.headers["x-amz-copy-source"] = text = text.replace("+", "%2B")
+        key = parse_copy_source(text)[1]
+        if not is_allowed(request, "s3:PutObject", request.key):
+            raise denial(request, "s3:PutObject")
     authorize = await source_check(context, request, bucket, key, version_id)
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
     return CopySource(
@@ -160,6 +169,14 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
     )
 
 
+async def _exists(context: S3Context, bucket: Bucket, key: bytes, version_id: str | None) -> bool:
+    try:
+        await context.objects.head(bucket.id, key, version_id)
+    except (NoSuchKey, NoSuchVersion):
+        return False
+    return True
+
+
 def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:
     """Parse the percent-encoded `[/]bucket/key[?versionId=id]` into (bucket, key, version id).
 
@@ -167,7 +184,7 @@ def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:
     """
     path, _, parameter = text.partition("?versionId=")
     raw = unquote_to_bytes(path.replace("+", " ").encode("utf-8", "surrogateescape"))
-    bucket, _, key = raw.removeprefix(b"/").partition(b"/")
+    bucket, _, key = raw.lstrip(b"/").partition(b"/")
     try:
         key.decode()
         name = bucket.decode()

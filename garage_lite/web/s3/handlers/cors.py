@@ -21,6 +21,8 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
+    discard_empty,
+    discard_unknown,
     number,
     read_document,
     text,
@@ -41,7 +43,9 @@ _ELEMENTS: Final = frozenset([*_LISTS, "ID", "MaxAgeSeconds"])
 
 async def put_bucket_cors(context: S3Context, request: S3Request) -> HttpResponse:
     root = await read_document(request, "CORSConfiguration", XML_BYTES_MAX)
-    check_children(root, ["CORSRule"], ["CORSRule"])
+    discard_unknown(root, ["CORSRule"])
+    for rule in root.children:
+        discard_unknown(rule, _ELEMENTS)  # A rule allows no more without them.
     if not root.children:
         raise malformed_xml()
     document = document_of(root.children)
@@ -57,10 +61,11 @@ def document_of(elements: Iterable[Element]) -> CorsDocument:
 
 
 def _rule(element: Element) -> CorsRule:
+    discard_empty(element, ["AllowedHeader", "ExposeHeader", "MaxAgeSeconds"])
     check_children(element, _ELEMENTS, _LISTS)
     rule: CorsRule = {
         "origins": texts(element, "AllowedOrigin"),
-        "methods": texts(element, "AllowedMethod"),
+        "methods": [method.upper() for method in texts(element, "AllowedMethod")],
     }
     if not rule["origins"] or not rule["methods"]:
         raise malformed_xml()
@@ -71,7 +76,7 @@ def _rule(element: Element) -> CorsRule:
     if (rule_id := text(element, "ID")) is not None:
         rule["id"] = rule_id
     if (max_age := number(element, "MaxAgeSeconds")) is not None:
-        rule["max_age"] = max_age
+        rule["max_age"] = 0 if max_age == -1 else max_age  # Both turn caching off.
     return rule
 
 

@@ -26,7 +26,7 @@ from garage_lite.web.s3.protocol.headers import (
     read_condition,
     requested_range,
 )
-from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request, parse_number
 from garage_lite.web.s3.protocol.responses import (
     attach_content,
     checksum_xml,
@@ -133,8 +133,7 @@ async def _describe(
     not_modified = _conditional_response(request, version)
     if not_modified is not None:
         return not_modified, 0, 0
-    number = request.query.get("partNumber")
-    if number is not None:
+    if request.query.get("partNumber"):
         if request.header("range") is not None:
             raise S3Error(
                 "InvalidRequest", "Cannot specify both Range header and partNumber query parameter"
@@ -288,6 +287,6 @@ def _header_number(request: S3Request, name: str, most: int) -> int:
     text = request.header(name)
     if text is None:
         return most
-    if not text.isascii() or not text.isdigit() or len(text) > 10:
+    if (value := parse_number(text)) is None:
         raise S3Error("InvalidArgument", f"{name} must be a number", ("ArgumentName", name))
-    return min(int(text), PART_NUMBER_MAX) if most == 0 else min(int(text), most)
+    return min(value, most or PART_NUMBER_MAX)

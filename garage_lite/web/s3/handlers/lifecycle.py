@@ -25,8 +25,9 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
+    discard_empty,
     number,
-    read_document,
+    read_body,
     text,
     tree_xml,
 )
@@ -34,7 +35,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.tags import read_tags, tag_trees
 from garage_lite.web.s3.protocol.xml import Element
 
@@ -54,6 +55,11 @@ _RULE: Final = frozenset(
 )
 _CRITERIA: Final = frozenset(["ObjectSizeGreaterThan", "ObjectSizeLessThan", "Prefix", "Tag"])
 _UNSUPPORTED: Final = frozenset(["NoncurrentVersionTransition", "Transition"])
+_OPTIONAL: Final = _UNSUPPORTED | {
+    *("AbortIncompleteMultipartUpload", "Date", "Days", "DaysAfterInitiation", "Expiration"),
+    *("ExpiredObjectDeleteMarker", "NoncurrentVersionExpiration", "Tag"),
+}
+"""Elements that count as absent when they are empty."""
 _TRANSITION_MIN_SIZE_HEADER: Final = (
     "x-amz-transition-default-minimum-object-size",
     "all_storage_classes_128K",
@@ -62,12 +68,10 @@ _TRANSITION_MIN_SIZE_HEADER: Final = (
 
 
 async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
-    root = await read_document(request, "LifecycleConfiguration", XML_BYTES_MAX)
-    check_children(root, ["Rule"], ["Rule"])
-    document = document_of(root.children)
-    name, only = _TRANSITION_MIN_SIZE_HEADER
-    if request.header(name) not in (None, only):
-        raise S3Error("NotImplemented", f"{name} can only be {only}.", ("Header", name))
+    body = await read_body(request, XML_BYTES_MAX)
+    root = parse_body(body, "LifecycleConfiguration", "BucketLifecycleConfiguration")
+    check_children(root, ["Rule", "ExpiryUpdatedAt"], ["Rule"])  # MinIO's exports have that time.
+    document = document_of(root.all("Rule"))
     await context.buckets.configure(request.bucket.id, {"lifecycle": document})
     return HttpResponse(headers=[_TRANSITION_MIN_SIZE_HEADER])
 
@@ -104,21 +108,20 @@ def _check(element: Element, known: Iterable[str]) -> None:
 
 
 def _rule(element: Element) -> LifecycleRule:
+    discard_empty(element, _OPTIONAL)
     _check(element, _RULE)
-    status = text(element, "Status")
+    status = (text(element, "Status") or "").title()
     if status not in ("Enabled", "Disabled"):
         raise malformed_xml()
     rule: LifecycleRule = {"enabled": status == "Enabled"}
     if (rule_id := text(element, "ID")) is not None:
         rule["id"] = rule_id
     filtered, prefix = element.child("Filter"), element.child("Prefix")
-    if prefix is not None:
-        if filtered is not None:
-            raise malformed_xml()
+    if filtered is not None:
+        _read_filter(filtered, prefix, rule)
+    elif prefix is not None:
         rule["old_form"] = True
         rule["prefix"] = _exact(prefix)
-    if filtered is not None:
-        _read_filter(filtered, rule)
     if (expiration := element.child("Expiration")) is not None:
         _read_expiration(expiration, rule)
     if (noncurrent := element.child("NoncurrentVersionExpiration")) is not None:
@@ -129,8 +132,8 @@ def _rule(element: Element) -> LifecycleRule:
     return rule
 
 
-def _read_filter(element: Element, rule: LifecycleRule) -> None:
-    """Add the conditions of a Filter element to the rule.
+def _read_filter(element: Element, old_prefix: Element | None, rule: LifecycleRule) -> None:
+    """Add the conditions of a Filter element, and of a Prefix beside it, to the rule.
 
     AWS requires multiple conditions to be inside an `And` with nothing beside it, but clients also
     send them as siblings. All conditions apply, so nothing expires that would not expire with an
@@ -141,9 +144,10 @@ def _read_filter(element: Element, rule: LifecycleRule) -> None:
     if (both := element.child("And")) is not None:
         check_children(both, _CRITERIA, ["Tag"])
         parts.append(both)
-    prefixes = sorted((_exact(each) for part in parts for each in part.all("Prefix")), key=len)
+    named = [old_prefix, *(part.child("Prefix") for part in parts)]
+    prefixes = sorted((_exact(each) for each in named if each is not None), key=len)
     if prefixes:
-        if not prefixes[-1].startswith(prefixes[0]):
+        if not all(map(prefixes[-1].startswith, prefixes)):
             raise malformed_xml()  # no key can have both prefixes
         rule["prefix"] = prefixes[-1]
     if larger := _numbers(parts, "ObjectSizeGreaterThan"):
@@ -159,24 +163,35 @@ def _numbers(parts: Iterable[Element], name: str) -> list[int]:
 
 
 def _read_expiration(element: Element, rule: LifecycleRule) -> None:
-    _check(element, ["Date", "Days", "ExpiredObjectDeleteMarker"])
-    if len(element.children) != 1:
+    """Add an Expiration to the rule. Beside another action, 0 and false mean that none is set."""
+    _check(element, ["Date", "Days", "ExpiredObjectAllVersions", "ExpiredObjectDeleteMarker"])
+    if _boolean(element, "ExpiredObjectAllVersions"):
+        raise S3Error("NotImplemented", "ExpiredObjectAllVersions is not implemented.")
+    days, day = number(element, "Days"), text(element, "Date")
+    marker = _boolean(element, "ExpiredObjectDeleteMarker")
+    if (days and day) or (days is None and day is None and marker is None):
         raise malformed_xml()
-    if (days := number(element, "Days")) is not None:
-        rule["days"] = days
-    elif (day := text(element, "Date")) is not None:
+    if day is not None:
         rule["date"] = _required(read_date(day))
-    else:
-        marker = text(element, "ExpiredObjectDeleteMarker")
-        if marker not in ("true", "false"):
-            raise malformed_xml()
-        rule["expired_marker"] = marker == "true"
+    elif days is not None and (days or not marker):
+        rule["days"] = days
+    if marker is not None and (marker or (days is None and day is None)):
+        rule["expired_marker"] = marker
+
+
+def _boolean(element: Element, name: str) -> bool | None:
+    found = text(element, name)
+    if found is None:
+        return None
+    return _required({"true": True, "1": True, "false": False, "0": False}.get(found.lower()))
 
 
 def _read_noncurrent(element: Element, rule: LifecycleRule) -> None:
     _check(element, ["NewerNoncurrentVersions", "NoncurrentDays"])
-    rule["noncurrent_days"] = _required(number(element, "NoncurrentDays"))
-    if (newer := number(element, "NewerNoncurrentVersions")) is not None:
+    days, newer = number(element, "NoncurrentDays"), number(element, "NewerNoncurrentVersions")
+    # MinIO lets a rule name only the number of versions to keep. One day is the shortest period.
+    rule["noncurrent_days"] = 1 if newer and not days else _required(days)
+    if newer:
         rule["newer_noncurrent"] = newer
 
 
@@ -224,8 +239,8 @@ def _rule_tree(rule: LifecycleRule) -> Tree:
         tree["Expiration"] = {"Days": rule["days"]}
     elif "date" in rule:
         tree["Expiration"] = {"Date": f"{rule['date']}T00:00:00.000Z"}
-    elif "expired_marker" in rule:
-        tree["Expiration"] = {"ExpiredObjectDeleteMarker": rule["expired_marker"]}
+    if "expired_marker" in rule:
+        tree.setdefault("Expiration", {})["ExpiredObjectDeleteMarker"] = rule["expired_marker"]
     if "noncurrent_days" in rule:
         tree["NoncurrentVersionExpiration"] = {"NoncurrentDays": rule["noncurrent_days"]}
         if "newer_noncurrent" in rule:

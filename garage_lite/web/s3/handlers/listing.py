@@ -26,16 +26,8 @@ _NOT_XML: Final = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]")
 
 
 def url_encoded(request: S3Request) -> bool:
-    """Return whether names must be URL-encoded in the response. Raises InvalidArgument."""
-    text = request.query.get("encoding-type")
-    if text not in (None, "", "url"):
-        raise S3Error(
-            "InvalidArgument",
-            "Invalid Encoding Method specified in Request",
-            ("ArgumentName", "encoding-type"),
-            ("ArgumentValue", text or ""),
-        )
-    return text == "url"
+    """Return whether names must be URL-encoded. The response tells the client if they are."""
+    return request.query.get("encoding-type", "").lower() == "url"
 
 
 def name_element(element: str, name: bytes, encoded: bool, *, empty: bool = False) -> str:
@@ -126,6 +118,8 @@ async def list_objects(context: S3Context, request: S3Request) -> HttpResponse:
 
 async def list_objects_v2(context: S3Context, request: S3Request) -> HttpResponse:
     """List objects with version 2 of the API, in which a page starts at its continuation token."""
+    if request.query.get("list-type") == "1":
+        return await list_objects(context, request)
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     start_after, limit = request.name("start-after"), _max_keys(request)
@@ -141,7 +135,7 @@ async def list_objects_v2(context: S3Context, request: S3Request) -> HttpRespons
     )
     truncated = page.next is not None and limit > 0
     next_token = encode_token(page.next) if page.next is not None and truncated else None
-    owner = _owner(request) if request.query.get("fetch-owner") == "true" else ""
+    owner = _owner(request) if request.query.get("fetch-owner", "").lower() == "true" else ""
     return xml_response(
         "ListBucketResult",
         f"<Name>{escape(request.bucket_name or '')}</Name>"

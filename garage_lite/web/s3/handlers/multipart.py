@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import BadDigest
+from garage_lite.core.errors import BadDigest, NoSuchUpload
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
@@ -24,10 +25,10 @@ from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
-from garage_lite.web.s3.handlers.put import require_length
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
+    check_supported_conditions,
     check_supported_headers,
     checksum_headers,
     customer_key,
@@ -35,10 +36,11 @@ from garage_lite.web.s3.protocol.headers import (
     encryption_headers,
     iso_date,
     stored_headers,
+    upload_not_encrypted,
     wants_sse_s3,
     write_condition,
 )
-from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request, parse_number
 from garage_lite.web.s3.protocol.responses import (
     checksum_xml,
     malformed_xml,
@@ -108,10 +110,10 @@ def checksum_algorithm(request: S3Request) -> str | None:
 
 
 def _checksum_choice(request: S3Request) -> tuple[str | None, ChecksumType | None]:
-    kind = request.header("x-amz-checksum-type")
-    if kind is None:
-        return checksum_algorithm(request), None
-    return checksum_algorithm(request), _checksum_type(kind)
+    algorithm, kind = checksum_algorithm(request), request.header("x-amz-checksum-type")
+    if algorithm is None or kind is None:
+        return algorithm, None
+    return algorithm, _checksum_type(kind)
 
 
 def _checksum_type(text: str) -> ChecksumType:
@@ -126,8 +128,9 @@ def _checksum_type(text: str) -> ChecksumType:
 def part_number(request: S3Request) -> int:
     """Return the partNumber parameter of an upload. Raises InvalidArgument."""
     text = request.query.get("partNumber", "")
-    if text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) <= PART_NUMBER_MAX:
-        return int(text)
+    number = parse_number(text)
+    if number is not None and 0 < number <= PART_NUMBER_MAX:
+        return number
     raise S3Error(
         "InvalidArgument",
         "Part number must be an integer between 1 and 10000, inclusive",
@@ -136,9 +139,20 @@ def part_number(request: S3Request) -> int:
     )
 
 
-async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
+async def check_upload_step(context: S3Context, request: S3Request) -> None:
+    """Check the headers of a part or a completion, which may repeat the upload's SSE-S3 header."""
     check_supported_headers(request.headers)
-    require_length(request)
+    if wants_sse_s3(request.headers):
+        # A completion may be repeated, so the step itself decides whether the upload must be open.
+        with suppress(NoSuchUpload):
+            upload_id = upload_id_from(request.query["uploadId"])
+            used = await context.uploads.encryption_of(request.bucket.id, request.key, upload_id)
+            if used is None or used.wrapped_key is None:
+                raise upload_not_encrypted()
+
+
+async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
+    await check_upload_step(context, request)
     number = part_number(request)
     secret = customer_key(request.header)
     upload_id = upload_id_from(request.query["uploadId"])
@@ -163,9 +177,11 @@ async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
 
 
 async def complete_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
-    check_supported_headers(request.headers)
+    await check_upload_step(context, request)
     body = await request.body.read_all(XML_BYTES_MAX)
-    root = parse_body(body, "CompleteMultipartUpload")
+    root = parse_body(
+        body, "CompleteMultipartUpload", "CompletedMultipartUpload", "MultipartUpload"
+    )
     claims = [_claim(element) for element in root.all("Part")]
     if not claims:
         raise malformed_xml()
@@ -203,21 +219,21 @@ _CHECKSUM_ELEMENTS: Final = {f"Checksum{name}": name for name in DIGEST_BYTES}
 
 
 def _claim(element: Element) -> CompletedPart:
-    number = (element.value("PartNumber") or "").strip()
+    number = parse_number(element.value("PartNumber") or "")
     etag = (element.value("ETag") or "").strip()
-    if not (number.isascii() and number.isdigit() and len(number) < 10) or not etag:
+    if number is None or not etag:
         raise malformed_xml()
-    if not 0 < int(number) <= PART_NUMBER_MAX:
+    if not 0 < number <= PART_NUMBER_MAX:
         raise S3Error(
             "InvalidArgument", "Part number must be an integer between 1 and 10000, inclusive"
         )
     checksum = None
     for child in element.children:
         algorithm = _CHECKSUM_ELEMENTS.get(child.name)
-        if algorithm is not None:
+        if algorithm is not None and child.text.strip():
             # An invalid checksum becomes b"", which matches no part.
             checksum = decode_checksum(algorithm, child.text.strip()) or b""
-    return CompletedPart(int(number), etag, checksum)
+    return CompletedPart(number, etag, checksum)
 
 
 def _object_checksum(request: S3Request) -> Checksum | None:
@@ -240,7 +256,7 @@ def _object_checksum(request: S3Request) -> Checksum | None:
 
 
 async def abort_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
-    check_supported_headers(request.headers)
+    check_supported_conditions(request.headers)
     upload_id = upload_id_from(request.query["uploadId"])
     await context.uploads.abort(request.bucket.id, request.key, upload_id)
     return HttpResponse(204)

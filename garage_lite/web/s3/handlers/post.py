@@ -29,7 +29,7 @@ from garage_lite.web.s3.body.form_data import FormReader, boundary_of
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
-from garage_lite.web.s3.handlers.put import require_length, version_headers
+from garage_lite.web.s3.handlers.put import version_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
@@ -42,6 +42,7 @@ from garage_lite.web.s3.protocol.headers import (
 from garage_lite.web.s3.protocol.operations import Scope, find_operation
 from garage_lite.web.s3.protocol.request import S3Request, check_key
 from garage_lite.web.s3.protocol.responses import object_location
+from garage_lite.web.s3.protocol.spelling import normalize_headers
 from garage_lite.web.s3.protocol.tags import parse_tagging, parse_tagging_header
 from garage_lite.web.s3.protocol.xml import DECLARATION, escape
 
@@ -76,11 +77,13 @@ class PostForm:
     @property
     def headers(self) -> dict[str, str]:
         """The fields as the equivalent PutObject headers."""
-        return {
+        headers = {
             _HEADER_NAMES.get(name, name): value
             for name, value in self.fields.items()
             if not name.startswith("x-ignore-")
         }
+        normalize_headers(headers)
+        return headers
 
     @property
     def tags(self) -> Tags:
@@ -143,7 +146,6 @@ async def open_form(
     Raises S3Error or BadContent.
     """
     boundary = boundary_of(request.header("content-type"))
-    require_length(request)
     plain = {name: request.headers[name] for name in ("content-length",) if name in request.headers}
     request.body = RequestBody(
         stream, parse_declared_body(plain, UNSIGNED_PAYLOAD), None, send_continue

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.errors import CallerError, KeyTooLong
+from garage_lite.core.errors import CallerError, InvalidArgument, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
@@ -21,6 +21,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (
     ORDINARY_HEADERS,
+    check_supported_conditions,
     check_supported_headers,
     checksum_headers,
     customer_key,
@@ -41,12 +42,6 @@ _FORBIDDEN_PARAMETERS: Final = {
 }
 
 
-def require_length(request: S3Request) -> None:
-    """Raise MissingContentLength unless the request says where its body ends."""
-    if request.header("content-length") is None and request.header("transfer-encoding") is None:
-        raise S3Error("MissingContentLength", "You must provide the Content-Length HTTP header.")
-
-
 def require_whole_object(request: S3Request) -> None:
     """Raise InvalidArgument if the request names a part or a version.
 
@@ -54,19 +49,19 @@ def require_whole_object(request: S3Request) -> None:
     something else.
     """
     for name, words in _FORBIDDEN_PARAMETERS.items():
-        if name in request.query:
+        value = request.query.get(name)
+        if value and (name, value) != ("versionId", NULL_VERSION_ID):
             raise S3Error(
                 "InvalidArgument",
                 f"This operation does not accept {words}",
                 ("ArgumentName", name),
-                ("ArgumentValue", request.query[name]),
+                ("ArgumentValue", value),
             )
 
 
 async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
     if request.query:
         require_whole_object(request)
-    require_length(request)
     if ORDINARY_HEADERS.issuperset(request.headers):
         body, stored = request.body, stored_headers(request.headers)
         put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
@@ -107,7 +102,7 @@ def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
 
 
 async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
-    check_supported_headers(request.headers)
+    check_supported_conditions(request.headers)
     condition = write_condition(request.header)
     version_id = request.query.get("versionId") or None
     result = await context.objects.delete(
@@ -123,12 +118,6 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
 
 async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse:
     """Delete up to 1,000 keys. A failure on one key does not affect the others."""
-    declared = request.body.declared
-    if declared.md5 is None and declared.algorithm is None and declared.sha256 is None:
-        raise S3Error(
-            "InvalidRequest",
-            "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
-        )
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
     refusals = [_refusal(request, item) for item in wanted]
     fitting = [item for item, refusal in zip(wanted, refusals, strict=True) if refusal is None]
@@ -146,6 +135,8 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
 
 def _refusal(request: S3Request, item: DeleteKey) -> CallerError | None:
     """Return the reason why one key of a DeleteObjects request may not be deleted, if any."""
+    if not item.key:
+        return InvalidArgument("The key must not be empty.")
     if len(item.key) > KEY_BYTES_MAX:
         return KeyTooLong()
     action = versioned("s3:DeleteObject", item.version_id)
@@ -160,16 +151,16 @@ def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
     for element in root.all("Object"):
         values = {child.name: child.text for child in reversed(element.children)}
         key = values.get("Key")
-        if not key:
+        if key is None:
             raise malformed_xml()
-        if not _UNSUPPORTED_CONDITIONS.isdisjoint(values):
+        if any(map(values.get, _UNSUPPORTED_CONDITIONS)):
             raise S3Error("NotImplemented", "The only condition of a deletion here is the ETag.")
         etag = values.get("ETag")
         condition = WriteCondition(if_match=etag) if etag else None
         wanted.append(DeleteKey(key.encode(), values.get("VersionId") or None, condition))
-    if not 0 < len(wanted) <= DELETE_KEYS_MAX:
+    if len(wanted) > DELETE_KEYS_MAX or (not wanted and root.children and not root.child("Quiet")):
         raise malformed_xml()
-    return wanted, (root.value("Quiet") or "").strip().lower() == "true"
+    return wanted, (root.value("Quiet") or "").strip().lower() in ("true", "1")
 
 
 def _deleted_row(item: DeleteKey, result: DeleteResult) -> str:

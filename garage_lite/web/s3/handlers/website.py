@@ -16,7 +16,7 @@ from garage_lite.core.model.website import (
     check,
 )
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.protocol.config_xml import read_document
+from garage_lite.web.s3.protocol.config_xml import discard_empty, discard_unknown, read_document
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
@@ -28,6 +28,8 @@ T = TypeVar("T")
 _PARTS: Final = frozenset(
     ["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]
 )
+_OPTIONAL: Final = ("HostName", "HttpErrorCodeReturnedEquals", "HttpRedirectCode", "Protocol")
+"""Elements that count as absent when they are empty."""
 _REDIRECT: Final = {
     "HostName": "host",
     "Protocol": "protocol",
@@ -99,6 +101,8 @@ def _text(name: str, text: str | None) -> str:
 
 def from_xml(root: Element) -> WebsiteDocument:
     """Convert a WebsiteConfiguration to a document, which is not yet validated. Raises S3Error."""
+    discard_unknown(root, _PARTS)
+    discard_empty(root, _OPTIONAL)
     _check_names(root, _PARTS)
     every = _inner(root, "RedirectAllRequestsTo", _redirect_all)
     index = _inner(root, "IndexDocument", _only("Suffix"))

@@ -6,6 +6,7 @@ signature   the result of a signature check
 context     the handlers' dependencies and settings
 errors      error codes, statuses and XML bodies
 headers     stored headers, ranges, conditions and dates
+spelling    empty, repeated and differently spelled headers
 xml         XML escaping and bounded parsing
 config_xml  bucket configuration documents as XML and JSON
 tags        tag sets as XML and as a header

@@ -1,7 +1,7 @@
 """Reading and writing of bucket configuration documents, as XML for S3 and JSON for operators.
 
-Parsing is strict: an unknown element raises MalformedXML. This module must not know what the
-documents mean.
+An unknown element raises MalformedXML unless the caller discards it first. This module must not
+know what the documents mean.
 """
 
 from __future__ import annotations
@@ -41,6 +41,22 @@ def check_children(
         seen.add(child.name)
 
 
+def discard_unknown(element: Element, known: Collection[str]) -> None:
+    """Remove the children that are not in `known`."""
+    element.children = [child for child in element.children if child.name in known]
+
+
+def discard_empty(element: Element, names: Collection[str]) -> None:
+    """Remove the descendants with one of these names that have no content."""
+    for child in element.children:
+        discard_empty(child, names)
+    element.children = [
+        child
+        for child in element.children
+        if child.children or child.text.strip() or child.name not in names
+    ]
+
+
 def texts(element: Element, name: str) -> list[str]:
     return [text_of(child) for child in element.all(name)]
 
@@ -63,7 +79,7 @@ def number(element: Element, name: str) -> int | None:
     found = text(element, name)
     if found is None:
         return None
-    digits = found.removeprefix("-")
+    digits = found[1:] if found.startswith(("-", "+")) else found
     if not digits.isascii() or not digits.isdigit() or len(digits) > _NUMBER_DIGITS_MAX:
         raise malformed_xml()
     return int(found)

@@ -93,21 +93,19 @@ LOCK_HEADERS: Final = (
     "x-amz-object-lock-legal-hold",
 )
 _UNSUPPORTED_PREFIXES: Final = ("x-amz-object-lock-", "x-amz-grant-")
+_UNSUPPORTED_CONDITIONS: Final = (
+    "x-amz-if-match-initiated-time",
+    "x-amz-if-match-last-modified-time",
+    "x-amz-if-match-size",
+)
 _UNSUPPORTED: Final = frozenset(
     [
         _KMS_KEY_HEADER,
         "x-amz-server-side-encryption-context",
-        "x-amz-server-side-encryption-bucket-key-enabled",
         "x-amz-write-offset-bytes",
-        "x-amz-if-match-initiated-time",
-        "x-amz-if-match-last-modified-time",
-        "x-amz-if-match-size",
+        *_UNSUPPORTED_CONDITIONS,
     ]
 )
-_ACCEPTED_VALUES: Final[Mapping[str, frozenset[str]]] = {
-    "x-amz-server-side-encryption-bucket-key-enabled": frozenset(["false", "False"]),
-}
-"""Values of the unsupported headers that leave the feature off and are therefore accepted."""
 MTIME_MS_MAX: Final = 7_900_000_000_000
 """The year 2220. Later times, which only a broken clock produces, are clamped to this."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -118,22 +116,15 @@ _MONTHS: Final = ("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec").split()  # 
 def check_supported_headers(headers: Mapping[str, str], *, new_object: bool = False) -> None:
     """Reject headers that request unsupported features.
 
-    `new_object` means that the operation chooses the encryption and the lock of an object.
+    `new_object` means that the operation chooses the lock of an object.
     Raises NotImplemented, InvalidStorageClass or InvalidArgument.
     """
-    if wants_sse_s3(headers) and not new_object:
-        refuse_encryption_header(headers)
+    wants_sse_s3(headers)
     for name, value in headers.items():
         if name[:6] != "x-amz-" or (new_object and name in LOCK_HEADERS):
             continue
         if name in _UNSUPPORTED or name.startswith(_UNSUPPORTED_PREFIXES):
-            if value in _ACCEPTED_VALUES.get(name, ()):
-                continue
-            raise S3Error(
-                "NotImplemented",
-                "A header you provided implies functionality that is not implemented.",
-                ("Header", name),
-            )
+            raise _not_implemented(name)
         if name == STORAGE_CLASS_HEADER and value not in STORAGE_CLASSES:
             raise S3Error(
                 "InvalidStorageClass",
@@ -142,6 +133,21 @@ def check_supported_headers(headers: Mapping[str, str], *, new_object: bool = Fa
             )
         if name == "x-amz-acl" and value not in CANNED_ACLS:
             raise S3Error("InvalidArgument", "The canned ACL is not known.")
+
+
+def check_supported_conditions(headers: Mapping[str, str]) -> None:
+    """Raise NotImplemented for a condition of a deletion that would not be checked."""
+    for name in _UNSUPPORTED_CONDITIONS:
+        if name in headers:
+            raise _not_implemented(name)
+
+
+def _not_implemented(header: str) -> S3Error:
+    return S3Error(
+        "NotImplemented",
+        "A header you provided implies functionality that is not implemented.",
+        ("Header", header),
+    )
 
 
 def wants_sse_s3(headers: Mapping[str, str]) -> bool:
@@ -168,11 +174,10 @@ def wants_sse_s3(headers: Mapping[str, str]) -> bool:
     raise _invalid_encryption_header(problem, method)
 
 
-def refuse_encryption_header(headers: Mapping[str, str]) -> None:
-    """Raise InvalidArgument if a request that creates no object names an encryption method."""
-    if _SSE_HEADER in headers:
-        problem = f"The header {_SSE_HEADER} is not supported for this operation."
-        raise _invalid_encryption_header(problem, headers[_SSE_HEADER])
+def upload_not_encrypted() -> S3Error:
+    """Return the error for asking for SSE-S3 in a later step of an upload that does not use it."""
+    problem = f"The upload was created without {_SSE_HEADER}, so its parts do not use SSE-S3."
+    return _invalid_encryption_header(problem, ALGORITHM)
 
 
 def _invalid_encryption_header(problem: str, value: str) -> S3Error:
@@ -234,7 +239,7 @@ def without_aws_chunked(encoding: str) -> str:
 
 
 def _check_redirect(location: str) -> None:
-    if not location.startswith(("/", "http://", "https://")):
+    if not location.lower().startswith(("/", "http://", "https://")):
         raise S3Error(
             "InvalidArgument",
             "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.",
@@ -383,15 +388,17 @@ def unsatisfiable(text: str, size: int) -> S3Error:
     )
 
 
-def parse_copy_range(text: str | None) -> tuple[int, int] | None:
-    """Parse x-amz-copy-source-range, which needs both ends, into [start, end).
+def parse_copy_range(text: str | None) -> tuple[int | None, int | None]:
+    """Parse x-amz-copy-source-range into the numbers before and after its dash.
 
     Raises InvalidArgument.
     """
     if text is None:
-        return None
-    found = re.fullmatch(r"bytes=([0-9]{1,19})-([0-9]{1,19})", text, re.ASCII)
-    if found is None or int(found[1]) > int(found[2]):
+        return None, None
+    found = _RANGE(text)
+    first, last = [int(end) if end else None for end in found.groups()] if found else (None, None)
+    is_reversed = first is not None and last is not None and first > last
+    if is_reversed or (first is None and last is None):
         raise S3Error(
             "InvalidArgument",
             "The x-amz-copy-source-range value must be of the form bytes=first-last where first"
@@ -399,7 +406,7 @@ def parse_copy_range(text: str | None) -> tuple[int, int] | None:
             ("ArgumentName", "x-amz-copy-source-range"),
             ("ArgumentValue", text),
         )
-    return int(found[1]), int(found[2]) + 1
+    return first, last
 
 
 def read_condition(header: Header, prefix: str = "") -> ReadCondition | None:

@@ -6,17 +6,20 @@ contain `..`, `//` or a leading slash.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import ORDINARY_HEADERS
 from garage_lite.web.s3.protocol.operations import S3Operation, Scope
 from garage_lite.web.s3.protocol.signature import ANONYMOUS, VerifiedSignature
+from garage_lite.web.s3.protocol.spelling import collapse_repeated, normalize_headers
 
 if TYPE_CHECKING:
     from garage_lite.core.model.access_keys import AccessKey
@@ -25,6 +28,11 @@ if TYPE_CHECKING:
     from garage_lite.core.model.tags import Tags
     from garage_lite.web.http.origin import Environment
     from garage_lite.web.http.response import Connection
+
+_GRANTS: Final = frozenset(
+    f"x-amz-grant-{right}" for right in ("full-control", "read", "read-acp", "write", "write-acp")
+)
+_NUMBER: Final = re.compile(r"\s*\+?([0-9]{1,20})\s*", re.ASCII).fullmatch
 
 
 class AnnouncedDigests(Protocol):
@@ -69,6 +77,7 @@ class S3Request:
     """
 
     __slots__ = (
+        "_repeated",
         "acl",
         "body",
         "bucket",
@@ -121,6 +130,7 @@ class S3Request:
         self.headers = join_headers(headers.items())
         """Headers by lower-case name, with repeated ones joined by commas. `hoist` adds the
         equivalent query parameters."""
+        self._repeated = headers if len(headers) > len(self.headers) else None
         self.header: Callable[[str], str | None] = self.headers.get
         """Looks up a header by its lower-case name."""
         path, _, query = self.target.partition("?")
@@ -160,23 +170,41 @@ class S3Request:
             if lower.startswith("x-amz-") and lower not in exclude:
                 self.headers.setdefault(lower, value)
 
+    def normalize(self) -> None:
+        """Rewrite the headers as `spelling` describes. The signature must have been verified."""
+        headers = self.headers
+        if self._repeated is not None:
+            collapse_repeated(headers, self._repeated.items())
+        if not ORDINARY_HEADERS.issuperset(headers) or "" in headers.values():
+            normalize_headers(headers)
+            for name in _GRANTS.intersection(headers):
+                if headers[name].replace('"', "") == f"id={self.key_id}":
+                    del headers[name]  # A key gives nobody access by naming itself.
+
     def number(self, name: str, default: int, minimum: int, maximum: int | None = None) -> int:
         """Return an integer query parameter, capped at `maximum`. Raises InvalidArgument."""
         text = self.query.get(name)
         if not text:
             return default
-        if not text.isascii() or not text.isdigit() or len(text) > 10 or int(text) < minimum:
+        value = parse_number(text)
+        if value is None or value < minimum:
             raise S3Error(
                 "InvalidArgument",
                 f"Argument {name} must be an integer of at least {minimum}",
                 ("ArgumentName", name),
                 ("ArgumentValue", text),
             )
-        return int(text) if maximum is None else min(int(text), maximum)
+        return value if maximum is None else min(value, maximum)
 
     def name(self, parameter: str) -> bytes:
         """Return a query parameter that holds an object key or part of one."""
         return self.query.get(parameter, "").encode()
+
+
+def parse_number(text: str) -> int | None:
+    """Parse a decimal number that is not negative. Return None if the text is none."""
+    found = _NUMBER(text)
+    return None if found is None else int(found[1])
 
 
 def join_headers(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
@@ -235,7 +263,8 @@ def check_key(key: bytes) -> None:
 def parse_query(query: str) -> dict[str, str]:
     """Return the decoded query parameters.
 
-    Raises InvalidArgument for a repeated parameter and InvalidURI for bytes that are not UTF-8.
+    Raises InvalidArgument for a parameter with two values and InvalidURI for bytes that are not
+    UTF-8.
     """
     parameters: dict[str, str] = {}
     for item in query.split("&"):
@@ -244,13 +273,12 @@ def parse_query(query: str) -> dict[str, str]:
         name_text, _, value_text = item.partition("=")
         name, value = decode_query_part(name_text), decode_query_part(value_text)
         _check_utf8(name + b"=" + value)
-        if name.decode() in parameters:
+        if parameters.setdefault(name.decode(), value.decode()) != value.decode():
             raise S3Error(
                 "InvalidArgument",
-                "A query parameter was given more than once.",
+                "A query parameter was given more than once, with different values.",
                 ("ArgumentName", name.decode()),
             )
-        parameters[name.decode()] = value.decode()
     return parameters
 
 

@@ -59,10 +59,10 @@ def checksum_xml(checksum: Checksum | None, parts: int, *, with_type: bool = Tru
     return f"<{name}>{checksum_text(checksum, parts)}</{name}>{kind}"
 
 
-def parse_body(body: bytes, root: str) -> Element:
+def parse_body(body: bytes, *roots: str) -> Element:
     """Parse the XML body of a request. Raises MalformedXML."""
     try:
-        return parse(body, root)
+        return parse(body, *roots)
     except MalformedXml as error:
         raise malformed_xml() from error
 

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import unquote_plus
 
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tag, Tags, checked
-from garage_lite.web.s3.protocol.config_xml import Tree, check_children
+from garage_lite.web.s3.protocol.config_xml import Tree, check_children, discard_empty
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body
 from garage_lite.web.s3.protocol.xml import Element
@@ -16,14 +16,15 @@ HEADER: Final = "x-amz-tagging"
 
 
 def read_tags(element: Element) -> Tags:
-    """Return the Tag children of an element, each with a Key and a Value. Raises MalformedXML."""
+    """Return the Tag children of an element, whose Value is optional. Raises MalformedXML."""
     return tuple(_tag(child) for child in element.all("Tag"))
 
 
 def _tag(element: Element) -> Tag:
+    discard_empty(element, {child.name for child in element.children} - {"Key"})
     check_children(element, ["Key", "Value"])
-    key, value = element.child("Key"), element.child("Value")
-    if key is None or value is None or key.children or value.children:
+    key, value = element.child("Key"), element.child("Value") or Element("Value")
+    if key is None or key.children or value.children:
         raise malformed_xml()
     return Tag(key.text, value.text)
 
@@ -36,8 +37,8 @@ def parse_tagging(body: bytes, count_max: int) -> Tags:
     """Parse a Tagging document with at most `count_max` tags. Raises MalformedXML or InvalidTag."""
     root = parse_body(body, "Tagging")
     check_children(root, ["TagSet"])
-    found = root.child("TagSet")
-    if found is None:
+    found = root.child("TagSet") or Element("TagSet")
+    if root.text.strip():
         raise malformed_xml()
     check_children(found, ["Tag"], ["Tag"])
     return checked(read_tags(found), count_max)
@@ -57,7 +58,7 @@ def parse_tagging_header(value: str | None) -> Tags:
         return ()
     pairs = [pair.partition("=") for pair in value.split("&") if pair]
     try:
-        tags = [Tag(_decoded(key), _decoded(text)) for key, _, text in pairs]
+        tags = list({Tag(_decoded(key), _decoded(text)) for key, _, text in pairs})
     except UnicodeDecodeError:
         raise _invalid_header(value) from None
     if len({tag.key for tag in tags}) < len(tags):

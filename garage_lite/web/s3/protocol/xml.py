@@ -9,6 +9,7 @@ module must not know individual operations.
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
 from string import ascii_letters, digits
 from typing import Final
@@ -21,6 +22,7 @@ NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 
 _SPECIAL = re.compile('[\x00-\x1f&<>"\x7f\ufffe\uffff]')
+_DECLARES_UNICODE: Final = re.compile(rb"<\?xml[^>]{0,40}encoding=.utf-?(8|16)", re.I).match
 _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
 _UNRESERVED: Final = f"{ascii_letters}{digits}/-_.~".encode()
 
@@ -95,7 +97,7 @@ class _Builder:
         self.elements += 1
         if self.elements > XML_ELEMENTS_MAX or len(self.stack) >= XML_DEPTH_MAX:
             raise MalformedXml
-        element = Element(name.rpartition(" ")[2])
+        element = Element(name.rpartition(":")[2])
         if self.stack:
             self.stack[-1].children.append(element)
         else:
@@ -117,14 +119,19 @@ def _refuse(*declaration: object) -> None:
     raise MalformedXml
 
 
-def parse(body: bytes, root: str) -> Element:
-    """Parse a request body and return its root element, which must be named `root`.
+def parse(body: bytes, *roots: str) -> Element:
+    """Parse a request body and return its root element, which must have one of the names `roots`.
 
     Raises MalformedXml for another root, invalid XML, a DTD, an entity, or excessive depth or size.
     """
     if len(body) > XML_BYTES_MAX:
         raise MalformedXml
-    parser = expat.ParserCreate(namespace_separator=" ")
+    encoding = None
+    if b"\0" not in body[:4]:  # not UTF-16
+        body = body.removeprefix(BOM_UTF8).strip(b"\0 \t\r\n")
+        # .NET declares UTF-16 in a document that it then sends as UTF-8.
+        encoding = "utf-8" if _DECLARES_UNICODE(body) else None
+    parser = expat.ParserCreate(encoding)
     builder = _Builder()
     parser.buffer_text = True
     parser.StartElementHandler = builder.start
@@ -136,6 +143,6 @@ def parse(body: bytes, root: str) -> Element:
         parser.Parse(body, True)
     except (expat.ExpatError, ValueError, LookupError) as error:
         raise MalformedXml from error
-    if builder.root is None or builder.root.name != root:
+    if builder.root is None or builder.root.name not in roots:
         raise MalformedXml
     return builder.root

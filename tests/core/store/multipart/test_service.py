@@ -10,7 +10,6 @@ import pytest
 
 from garage_lite.core.errors import (
     BadDigest,
-    EntityTooSmall,
     GarageLiteError,
     InvalidArgument,
     InvalidPart,
@@ -38,7 +37,6 @@ from garage_lite.core.store.multipart.service import (
 from garage_lite.core.store.objects.checksums import new_digest
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.test_sse_c import KEY, OTHER
 from tests.core.store.world import BLOCK, Bytes, World, pattern
@@ -204,17 +202,14 @@ async def test_wrong_part_lists(w: World, claims: list[int], error: type[GarageL
     assert await w.get(b"key") == PARTS[1]
 
 
-async def test_parts_but_the_last_have_a_smallest_size(tmp_path: Path) -> None:
-    options = StoreOptions(block_bytes=BLOCK, inline_bytes=100, part_bytes_min=2000)
-    async with World(tmp_path, options) as w:
+async def test_parts_may_have_any_size(tmp_path: Path) -> None:
+    async with World(tmp_path) as w:
         upload_id = await create(w)
         claims = [
             CompletedPart(number, (await put_part(w, upload_id, number, pattern(size))).etag_text)
-            for number, size in ((1, 2000), (2, 1999), (3, 1))
+            for number, size in ((1, 2000), (2, 0), (3, 1))
         ]
-        with pytest.raises(EntityTooSmall):
-            await complete(w, upload_id, claims)
-        await complete(w, upload_id, [claims[0], claims[2]])
+        await complete(w, upload_id, claims)
         assert await w.get(b"key") == pattern(2000) + pattern(1)
 
 

@@ -25,7 +25,7 @@ Upload = Callable[[World, int], Awaitable[None]]
 
 @pytest.fixture
 async def w(tmp_path: Path) -> AsyncIterator[World]:
-    options = StoreOptions(block_bytes=BLOCK, inline_bytes=10, part_bytes_min=0)
+    options = StoreOptions(block_bytes=BLOCK, inline_bytes=10)
     async with World(tmp_path, options) as world:
         yield world
 

@@ -74,7 +74,7 @@ def test_what_is_null_is_left_out() -> None:
         [CORS | {"MaxAgeSeconds": "soon"}],
         [CORS | {"MaxAgeSeconds": 1.5}],
         [CORS | {"MaxAgeSeconds": {"a": 1}}],
-        [CORS | {"AllowedMethod": ["PATCH"]}],
+        [CORS | {"AllowedMethod": ["FETCH"]}],
         [CORS | {"AllowedOrigin": [["*"]]}],
         [CORS] * 101,
     ],
@@ -89,11 +89,11 @@ def test_bad_cors_rules_get_400(rules: list[Any]) -> None:
     ("rule", "status"),
     [
         ({}, 400),
-        (LIFECYCLE[0] | {"Status": "enabled"}, 400),
+        (LIFECYCLE[0] | {"Status": "on"}, 400),
         (LIFECYCLE[0] | {"Expiration": {"Days": 0}}, 400),
         (LIFECYCLE[0] | {"Expiration": {"Days": True}}, 400),
-        (LIFECYCLE[0] | {"Prefix": "x"}, 400),
-        (LIFECYCLE[0] | {"Filter": {"Tag": {"Key": "a"}}}, 400),
+        (LIFECYCLE[0] | {"Prefix": "x", "Filter": {"Prefix": "y"}}, 400),
+        (LIFECYCLE[0] | {"Filter": {"Tag": {"Value": "a"}}}, 400),
         (LIFECYCLE[0] | {"Transition": {"Days": 1, "StorageClass": "GLACIER"}}, 501),
     ],
 )

@@ -150,7 +150,7 @@ async def test_versions_are_kept_once_asked_for(w: S3World) -> None:
     assert (await w.call("GET", "/bucket/k", "versionId=none")).code == "NoSuchVersion"
 
 
-async def test_create_bucket_reads_its_region(w: S3World) -> None:
+async def test_create_bucket_takes_any_region(w: S3World) -> None:
     def body(region: str) -> bytes:
         return (
             "<CreateBucketConfiguration><LocationConstraint>"
@@ -158,8 +158,9 @@ async def test_create_bucket_reads_its_region(w: S3World) -> None:
         ).encode()
 
     assert (await w.call("PUT", "/here", body=body("garage"))).status == 200
-    wrong = await w.call("PUT", "/there", body=body("mars"))
-    assert (wrong.status, wrong.code) == (400, "IllegalLocationConstraintException")
+    assert (await w.call("PUT", "/elsewhere", body=body("mars"))).status == 200
+    location = await w.call("GET", "/elsewhere", "location=")
+    assert location.xml("LocationConstraint").text == "garage"
     assert (await w.call("PUT", "/there", body=b"<x")).code == "MalformedXML"
 
 

@@ -99,8 +99,7 @@ async def test_what_is_said_of_transitions_is_the_default_of_s3(w: S3World) -> N
         body = configuration(FULL)
         return await w.call("PUT", "/bucket", "lifecycle=", body=body, headers={name: value})
 
-    assert (await put("varies_by_storage_class")).code == "NotImplemented"
-    assert (await w.call("GET", "/bucket", "lifecycle=")).code == "NoSuchLifecycleConfiguration"
+    assert (await put("varies_by_storage_class")).status == 200
     for answer in (await put(default), await w.call("GET", "/bucket", "lifecycle=")):
         assert (answer.status, answer.headers[name]) == (200, default)
 
@@ -124,17 +123,18 @@ async def test_a_rule_without_an_id_gets_one(w: S3World) -> None:
         (b"<Other/>", 400, "MalformedXML"),
         (configuration("<Other/>"), 400, "MalformedXML"),
         (configuration(rule("<Unknown/>")), 400, "MalformedXML"),
-        (configuration(rule(status="enabled")), 400, "MalformedXML"),
+        (configuration(rule(status="on")), 400, "MalformedXML"),
         (configuration(f"<Rule>{EXPIRE}</Rule>"), 400, "MalformedXML"),
         (configuration(rule(EXPIRE + EXPIRE)), 400, "MalformedXML"),
-        (configuration(rule(where="<Filter/><Prefix/>")), 400, "MalformedXML"),
-        (configuration(rule("<Expiration/>")), 400, "MalformedXML"),
+        (configuration(rule(where="<Filter><Prefix>a</Prefix></Filter><Prefix>b</Prefix>")),
+         400, "MalformedXML"),
+        (configuration(rule("<Expiration/>")), 400, "InvalidRequest"),
         (configuration(rule("<Expiration><Days>1</Days><Date>2030-01-01</Date></Expiration>")),
          400, "MalformedXML"),
         (configuration(rule("<Expiration><Days>soon</Days></Expiration>")), 400, "MalformedXML"),
         (configuration(rule("<Expiration><Date>20300101</Date></Expiration>")),
          400, "MalformedXML"),
-        (configuration(rule("<NoncurrentVersionExpiration/>")), 400, "MalformedXML"),
+        (configuration(rule("<NoncurrentVersionExpiration/>")), 400, "InvalidRequest"),
         (configuration(rule("<Expiration><Date>2030-01-01T01:00:00Z</Date></Expiration>")),
          400, "InvalidArgument"),
         (configuration(rule("<Expiration><Days>0</Days></Expiration>")), 400, "InvalidArgument"),
@@ -143,13 +143,13 @@ async def test_a_rule_without_an_id_gets_one(w: S3World) -> None:
         (configuration(rule("")), 400, "InvalidRequest"),
         (configuration(*[rule()] * 1001), 400, "InvalidRequest"),
         (configuration(rule("<Transition><Days>1</Days></Transition>")), 501, "NotImplemented"),
-        (configuration(rule(where="<Filter><Tag/></Filter>")), 400, "MalformedXML"),
+        (configuration(rule(where="<Filter><Tag><Key/></Tag></Filter>")), 400, "InvalidTag"),
         (configuration(rule(where="<Filter><Prefix>a</Prefix><And><Prefix>b</Prefix></And></Filter>")),
          400, "MalformedXML"),
         (configuration(rule(where=f"<Filter>{TAG}{TAG}</Filter>")), 400, "InvalidRequest"),
         (configuration(rule(where=f"<Filter><And>{TAG}{TAG}</And></Filter>")), 400,
          "InvalidRequest"),
-        (configuration(rule(where=f"<Filter>{TAG.replace('v', 'v&amp;')}</Filter>")), 400,
+        (configuration(rule(where=f"<Filter>{TAG.replace('v', 'v&#9;')}</Filter>")), 400,
          "InvalidTag"),
         (configuration(rule(ABORT, where=f"<Filter>{TAG}</Filter>")), 400, "InvalidRequest"),
         (configuration(rule(MARKER, where=f"<Filter>{TAG}</Filter>")), 400, "InvalidRequest"),

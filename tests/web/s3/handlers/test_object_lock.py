@@ -90,7 +90,7 @@ async def test_a_bad_default_changes_nothing(w):
     for default, code in {
         "<Mode>GOVERNANCE</Mode><Days>0</Days>": "InvalidRetentionPeriod",
         "<Mode>GOVERNANCE</Mode><Years>101</Years>": "InvalidRetentionPeriod",
-        "<Mode>governance</Mode><Days>1</Days>": "MalformedXML",
+        "<Mode>other</Mode><Days>1</Days>": "MalformedXML",
         "<Mode>GOVERNANCE</Mode>": "MalformedXML",
         f"{DAILY}<Years>1</Years>": "MalformedXML",
         "<a>" * 2000 + "</a>" * 2000: "MalformedXML",
@@ -108,7 +108,7 @@ async def test_bad_lock_headers_store_nothing(w):
         {MODE: "GOVERNANCE", UNTIL: "2001-01-01T00:00:00Z"},
         {MODE: "GOVERNANCE", UNTIL: "2090-02-30T00:00:00Z"},
         {MODE: "GOVERNANCE", UNTIL: "9999-12-31T23:59:59-01:00"},
-        {LEGAL_HOLD: "on"},
+        {LEGAL_HOLD: "maybe"},
     ):
         answer = await w.call("PUT", "/bucket/k", body=b"x", headers=headers)
         assert answer.code == "InvalidArgument"

@@ -57,7 +57,7 @@ async def test_a_part_or_an_old_version_never_takes_the_place_of_the_object(w: S
     await w.call("PUT", "/bucket/k", body=b"content")
     source = {"x-amz-copy-source": "/bucket/other"}
     await w.call("PUT", "/bucket/other", body=b"other")
-    for query in ("partNumber=2", "versionId=null"):
+    for query in ("partNumber=2", "partNumber=null", f"versionId={'0' * 32}"):
         for headers in ({}, source):
             put = await w.call("PUT", "/bucket/k", query, body=b"", headers=headers)
             assert (put.status, put.code) == (400, "InvalidArgument")
@@ -385,12 +385,9 @@ async def test_delete_objects(w: S3World) -> None:
     assert quiet.children == []
     assert (await w.call("GET", "/bucket/b")).status == 404
     assert (await w.call("GET", "/bucket/c")).status == 200
-    for body in (b"", b"<Delete/>", delete_xml(""), delete_xml(*["a"] * 1001), b"<Other/>"):
+    for body in (b"", b"<Delete><Key>c</Key></Delete>", delete_xml(*["a"] * 1001), b"<Other/>"):
         assert (await delete(w, body)).code == "MalformedXML"
     body = delete_xml("c")
-    unchecked = await w.call("POST", "/bucket", "delete=", body=body, unsigned=True)
-    assert unchecked.code == "InvalidRequest"
-    # the signed SHA-256 is sufficient
     signed = await w.call("POST", "/bucket", "delete=", body=body)
     assert signed.status == 200 and (await w.call("GET", "/bucket/c")).status == 404
 

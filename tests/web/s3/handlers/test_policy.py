@@ -161,7 +161,7 @@ async def test_an_sdk_without_a_key(w: S3World) -> None:
         b"",
         b"[]",
         b"\xff{}",
-        b'{"Statement": []}',
+        b'{"Statement": null}',
         b'{"Statement": [1]}',
         b'{"Version": "2012-10-17"}',
         b'{"Statement": ' + b"[" * 15_000,

@@ -211,7 +211,7 @@ async def test_promises_checksums_and_keys_of_customers(w: S3World) -> None:
         assert (await with_field("x-amz-checksum-sha256", bad)).code == "BadDigest"
     assert (await with_field("acl", "private")).status == 204
     assert (await with_field("acl", "nonsense")).code == "InvalidArgument"
-    assert (await with_field("tagging", "<Tagging/>")).code == "MalformedXML"
+    assert (await with_field("tagging", "<Tagging>")).code == "MalformedXML"
     assert (await with_field("x-amz-server-side-encryption", "aws:kms")).code == "NotImplemented"
     secret = b"k" * 32
     prefix = "x-amz-server-side-encryption-customer-"

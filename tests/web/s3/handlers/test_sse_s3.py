@@ -76,7 +76,7 @@ async def test_a_multipart_upload_keeps_the_encryption_that_it_began_with(w):
     parts = [await put_part(w, upload, n, part, {}) for n, part in enumerate((ONE, TWO), 1)]
     assert parts[0].headers["etag"] == f'"{md5(ONE).hexdigest()}"'
     assert (await put_part(w, upload, 3, TWO, KEY)).code == "InvalidRequest"
-    assert (await put_part(w, upload, 3, TWO, SSE)).code == "InvalidArgument"
+    assert (await put_part(w, upload, 3, TWO, SSE)).status == 200
     done = await complete(w, upload, [part.headers["etag"] for part in parts])
     assert {mode_of(answer) for answer in (*parts, done)} == {"sse-s3"}
     assert (await get(w, "k", {})).body == ONE + TWO
@@ -153,7 +153,7 @@ async def test_a_bad_configuration_changes_nothing(w):
 async def test_bad_headers_store_nothing(w):
     for headers, code in [
         ({HEADER: "aws:kms"}, "NotImplemented"),
-        ({HEADER: "aes256"}, "InvalidArgument"),
+        ({HEADER: "AES128"}, "InvalidArgument"),
         (SSE | KEY, "InvalidArgument"),
         (SSE | {f"{HEADER}-aws-kms-key-id": "k"}, "InvalidArgument"),
     ]:

@@ -117,14 +117,14 @@ async def test_bad_tags_change_nothing(w: S3World) -> None:
         (document("k=1 k=2"), "InvalidTag"),
         (document(f"{'k' * 129}=1"), "InvalidTag"),
         (document(f"k={'v' * 257}"), "InvalidTag"),
-        (document("aws:k=1"), "InvalidTag"),
+        (document("=1"), "InvalidTag"),
         (b"<Tagging>", "MalformedXML"),
         (b" " * 300_000, "MalformedXML"),
     ):
         refused = await w.call("PUT", "/bucket/k", "tagging=", body=body)
         assert (refused.status, refused.code) == (400, code)
     assert await tags_of(w, "k") == "a=1"
-    for header, code in (("k=1&k=2", "InvalidArgument"), ("k=%3F", "InvalidTag")):
+    for header, code in (("k=1&k=2", "InvalidArgument"), ("k=%0A", "InvalidTag")):
         refused = await w.call("PUT", "/bucket/l", body=b"x", headers={"x-amz-tagging": header})
         assert (refused.status, refused.code) == (400, code)
     assert (await w.call("GET", "/bucket/l", "tagging=")).code == "NoSuchKey"
@@ -187,5 +187,5 @@ async def test_a_bucket_can_be_made_with_tags(w: S3World) -> None:
 
     assert (await w.call("PUT", "/tagged", body=new("a=1 b=2"))).status == 200
     assert told(await w.call("GET", "/tagged", "tagging=")) == "a=1 b=2"
-    assert (await w.call("PUT", "/other", body=new("aws:a=1"))).code == "InvalidTag"
+    assert (await w.call("PUT", "/other", body=new("=1"))).code == "InvalidTag"
     assert (await w.call("HEAD", "/other")).status == 404

@@ -118,7 +118,7 @@ async def test_only_an_owner_may(w: S3World) -> None:
         (f"{INDEX}{INDEX}", "MalformedXML"),
         (f"{INDEX}<ErrorDocument><Key/></ErrorDocument>", "InvalidArgument"),
         (f"{INDEX}<ErrorDocument><Other/></ErrorDocument>", "MalformedXML"),
-        (f"{INDEX}<Unknown/>", "MalformedXML"),
+        ("<IndexDocument><Unknown/></IndexDocument>", "MalformedXML"),
         ("<RedirectAllRequestsTo/>", "MalformedXML"),
         ("<RedirectAllRequestsTo><HostName/></RedirectAllRequestsTo>", "MalformedXML"),
         (

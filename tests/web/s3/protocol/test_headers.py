@@ -69,10 +69,10 @@ def test_what_is_not_one_range_asks_for_the_whole(text: str | None) -> None:
     assert parse_range(text, 10) is None
 
 
-def test_copy_ranges_must_be_exact() -> None:
-    assert parse_copy_range(None) is None
-    assert parse_copy_range("bytes=2-5") == (2, 6)
-    for text in ("", "0-2", "bytes=0", "bytes=0-bar", "bytes=5-2", "bytes=-5", "bytes=0-2,3-5"):
+def test_copy_ranges() -> None:
+    assert parse_copy_range(None) == (None, None)
+    assert parse_copy_range("bytes=2-5") == (2, 5)
+    for text in ("", "0-2", "bytes=0", "bytes=0-bar", "bytes=5-2", "bytes=-", "bytes=0-2,3-5"):
         with pytest.raises(S3Error) as refused:
             parse_copy_range(text)
         assert refused.value.code == "InvalidArgument"
@@ -83,7 +83,7 @@ def test_copy_ranges_must_be_exact() -> None:
     [
         ({"x-amz-object-lock-mode": "GOVERNANCE"}, "NotImplemented"),
         ({"X-Amz-Object-Lock-Legal-Hold": "ON"}, "NotImplemented"),
-        ({"x-amz-server-side-encryption": "AES256"}, "InvalidArgument"),
+        ({"x-amz-server-side-encryption": "AES128"}, "InvalidArgument"),
         ({"x-amz-server-side-encryption": "aws:kms"}, "NotImplemented"),
         ({"x-amz-grant-read": "id=1"}, "NotImplemented"),
         ({"x-amz-storage-class": "GLACIER"}, "InvalidStorageClass"),

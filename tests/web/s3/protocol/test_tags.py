@@ -40,9 +40,7 @@ def test_a_header_that_is_none(header: str) -> None:
     assert refused.value.code == "InvalidArgument"
 
 
-@pytest.mark.parametrize(
-    "header", ["=1", "a=%26", "&".join(map(str, range(11))), f"a={'v' * 257}", "aws:a=1"]
-)
+@pytest.mark.parametrize("header", ["=1", "a=%00", "&".join(map(str, range(11))), f"a={'v' * 257}"])
 def test_tags_that_no_object_can_have(header: str) -> None:
     with pytest.raises(InvalidTag):
         parse_tagging_header(header)
@@ -58,11 +56,11 @@ def test_a_document_is_read_as_it_is_written() -> None:
     "body",
     [
         b"",
-        b"<Tagging/>",
+        b"<Tagging>a</Tagging>",
         b"<TagSet/>",
         b"<Tagging><TagSet/><TagSet/></Tagging>",
         document("<Tag/>"),
-        document("<Tag><Key>a</Key></Tag>"),
+        document("<Tag><Key>a</Key><Other>1</Other></Tag>"),
         document("<Tag><Value>a</Value></Tag>"),
         document("<Tag><Key>a</Key><Key>a</Key><Value>1</Value></Tag>"),
         document("<Tag><Key><a/></Key><Value>1</Value></Tag>"),

@@ -28,16 +28,18 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import denial, is_allowed
 from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.protocol.config_xml import read_body, text
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import CANNED_ACLS, check_supported_headers
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import owner_xml, xml_response
+from garage_lite.web.s3.protocol.responses import owner_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.xml import escape
 
 CREATES_OBJECT: Final = frozenset(
     ["PutObject", "PostObject", "CopyObject", "CreateMultipartUpload"]
 )
+_XML_BYTES_MAX: Final = 64 * 1024
 _OWNER_CONTROLS: Final = "bucket-owner-full-control"
 _PUBLIC: Final = frozenset([PUBLIC_READ, "public-read-write", AUTHENTICATED_READ])
 _STORED_AS: Final = {
@@ -98,11 +100,37 @@ def _unsupported() -> S3Error:
     )
 
 
+async def _requested_acl(request: S3Request) -> str | None:
+    """Return the canned ACL of a request, or None if it asks for something else.
+
+    A document equals `private` if it gives no key more than that key's permissions already do.
+    """
+    canned = request.header("x-amz-acl")
+    if canned is not None:
+        return canned
+    body = await read_body(request, _XML_BYTES_MAX)
+    grants = parse_body(body, "AccessControlPolicy").child("AccessControlList") if body else None
+    if grants is None:
+        return None
+    given = set()
+    for grant in grants.children:
+        grantee = grant.child("Grantee")
+        if grantee is None or grantee.value("URI") or grantee.value("EmailAddress"):
+            return None
+        given.add((text(grantee, "ID") or request.access_key.id, text(grant, "Permission")))
+    held = {
+        (key_id, each) for key_id, bits in request.bucket.keys.items() for each in _grants(bits)
+    }
+    # Leaving out another key would not take its permissions away, and `private` does not either.
+    return PRIVATE if given <= held else None
+
+
 async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
     """Set `private`, or an ACL that allows anyone, or any key, to list the bucket."""
-    canned = request.header("x-amz-acl")
+    canned = await _requested_acl(request)
     _check_settings(request.bucket, canned)
     check_supported_headers(request.headers)
+    canned = _STORED_AS.get(canned or "", canned)
     if canned != PRIVATE and canned not in _GROUPS:
         raise _unsupported()
     if canned == AUTHENTICATED_READ:
@@ -113,7 +141,7 @@ async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse
 
 
 async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse:
-    bucket, canned = request.bucket, request.header("x-amz-acl")
+    bucket, canned = request.bucket, await _requested_acl(request)
     _check_settings(bucket, canned)
     acl, enabled = _STORED_AS.get(canned or ""), has_object_acls(bucket)
     check_supported_headers(request.headers)

@@ -65,7 +65,7 @@ def parse_default(root: Element) -> dict[str, Any]:
     if algorithm in KMS_ALGORITHMS:
         raise kms_not_implemented()
     bucket_key = (text(rule, "BucketKeyEnabled") or "false").lower()
-    if algorithm != ALGORITHM or bucket_key not in ("true", "false"):
+    if (algorithm or "").upper() != ALGORITHM or bucket_key not in ("true", "false"):
         raise malformed_xml()
     if text(default, "KMSMasterKeyID"):
         raise S3Error("InvalidArgument", "A KMSMasterKeyID is not applicable to AES256.")

@@ -78,7 +78,7 @@ def parse_default_retention(rule: Element) -> DefaultRetention:
 
 
 def _mode(element: Element) -> LockMode:
-    mode = text(element, "Mode")
+    mode = (text(element, "Mode") or "").upper()
     if mode not in LockMode.__members__:
         raise malformed_xml()
     return LockMode(mode)
@@ -124,7 +124,7 @@ async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse
     require_lock(request.bucket)
     root = await read_document(request, "LegalHold", XML_BYTES_MAX)
     check_children(root, ("Status",))
-    is_on = HOLD_STATES.get(text(root, "Status") or "")
+    is_on = HOLD_STATES.get((text(root, "Status") or "").upper())
     if is_on is None:
         raise malformed_xml()
     with _version_id(request) as version_id:
