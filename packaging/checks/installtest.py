@@ -248,6 +248,26 @@ class Stored(NamedTuple):
         _require(box.until(ANSWER_SECONDS_MAX, *self.get) == self.content, f"changed by {after}")
 
 
+def check_https_ports(box: Box) -> None:
+    """Port 443 is open only while a domain is set. The box has no network and no lego."""
+
+    def is_listening() -> bool:
+        tables = box.run("sh", "-c", "cat /proc/net/tcp*")
+        return re.search(r":01BB 0+:0000 0A ", tables) is not None
+
+    _require(not is_listening(), "port 443 is taken although no domain is set")
+    owner = ("--email", "me@example.org", "--accept-terms")
+    authority = ("--acme-directory", "https://127.0.0.1:14000/dir")
+    box.run("garage-lite", "domain", "set", "box.test", *owner, *authority, check=False)
+    said = box.run("sh", "-c", "garage-lite domain status 2>&1", check=False)
+    _require("lego" in said and is_listening(), f"port 443 is not open: {said}")
+    ask(box, "status")
+    ask(box, "status", "-H", "X-Forwarded-For: 203.0.113.9", status="404")
+    box.run("garage-lite", "domain", "remove", "--yes")
+    _require(not is_listening(), "port 443 is taken after the domain was removed")
+    print("  opens port 443 for a domain", flush=True)
+
+
 def check_backup(box: Box, stored: Stored) -> None:
     """The manual's steps work: a backup by root, one by the sandboxed service, and a restore."""
     state = "/var/lib/garage-lite"
@@ -303,6 +323,7 @@ def check_updates(root: Path) -> Stored:
         password = set_up(box)
         stored = Stored(store_object(box), box.run("cat", "/etc/debian_version"))
         check_backup(box, stored)
+        check_https_ports(box)
         box.run("sh", "-c", f"echo {SETTING} >> /etc/default/garage-lite")
         upgrade_by_apt(box)
         _require("0.0.1" not in box.run("dpkg-query", "--show", "garage-lite"), "not upgraded")
