@@ -87,7 +87,9 @@ class HealthCondition:
 
     @property
     def key(self) -> str:
-        return f"{self.kind.value}:{self.node}"
+        """Identifies the condition. Each certificate has its own, so that none hides another."""
+        certificate = f":{self.detail['certificate']}" if "certificate" in self.detail else ""
+        return f"{self.kind.value}:{self.node}{certificate}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,8 +156,8 @@ class Observations:
     compaction_error: str | None = None
     backup_error: str | None = None
     """The reason why the last scheduled backup failed."""
-    https_error: str | None = None
-    """The reason why a certificate was not renewed or the HTTPS port is closed."""
+    https_errors: tuple[tuple[str, str], ...] = ()
+    """The name of each certificate that has failed, or "" for the HTTPS port, with the reason."""
     overdue_backup: str | None = None
     """The folder of the scheduled backup, if that is overdue."""
     notification_lags: tuple[tuple[str, int], ...] = ()
@@ -256,8 +258,8 @@ def _local_conditions(
     if observed.overdue_backup is not None:
         detail = {**name, "path": observed.overdue_backup}
         yield HealthCondition(ConditionKind.BACKUP_OVERDUE, me, detail)
-    if observed.https_error is not None:
-        detail = {**name, "reason": observed.https_error}
+    for certificate, reason in observed.https_errors:
+        detail = {**name, "certificate": certificate, "reason": reason}
         yield HealthCondition(ConditionKind.HTTPS_FAILED, me, detail)
     yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:

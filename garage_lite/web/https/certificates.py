@@ -69,11 +69,13 @@ class CertificateStore:
         return any(self.record(name).is_valid(now_ms) for name in (host, wildcard_of(host)))
 
     def for_host(self, host: str) -> Certificate | None:
-        """Return the certificate for the host that expires last, even if it has expired."""
+        """Return the newest valid certificate for the host, or else an expired one."""
         names = [name for name in (host, wildcard_of(host)) if name in self._loaded]
         if not names:
             return None
-        return self._loaded[max(names, key=lambda name: self.record(name).expires_ms)]
+        now_ms = self._clock.now_us() // 1000
+        ranks = {n: (self.record(n).is_valid(now_ms), self.record(n).obtained_ms) for n in names}
+        return self._loaded[max(names, key=ranks.__getitem__)]
 
     async def install(self, name: str, issued: Issued, record: CertificateRecord) -> None:
         """Store a new certificate and start using it. Raises OSError or ConfigError."""

@@ -46,6 +46,6 @@ class HttpsFeature:
         """Return the console's public address, if the owner has asked for one."""
         return None if self.service is None else self.service.console_url()
 
-    def problem(self) -> str | None:
-        """Return the reason for an alert, or None."""
-        return None if self.service is None else self.service.problem()
+    def problems(self) -> tuple[tuple[str, str], ...]:
+        """Return the name of a certificate, or "", and the reason for each alert."""
+        return () if self.service is None else self.service.problems()

@@ -32,6 +32,8 @@ log = logging.getLogger("garage_lite.web.https")
 SETTINGS_NAME: Final = "settings.json"
 POLL_SECONDS: Final = 5.0
 """Interval between checks for new websites and for certificates that are due."""
+ALERTS_MAX: Final = 10
+"""One cause can make every certificate fail, which must not flood the event log."""
 REOPEN_MS: Final = 60_000
 """Interval between attempts to open a port that is not available."""
 
@@ -231,17 +233,17 @@ class HttpsService:
             )
         return [error for error in found if error]
 
-    def problem(self) -> str | None:
-        if self.settings is None:
-            return self._load_error
-        if self._ports.https_error:
-            return self._ports.https_error
-        domain = self.settings.domain
+    def problems(self) -> tuple[tuple[str, str], ...]:
+        general = self._load_error or self._ports.https_error
+        found = [("", general)] if general else []
+        domain = "" if self.settings is None else self.settings.domain
         essential = (domain, f"*.{domain}", names.console_host(domain))
-        for each in self.certificates():
-            if each.record.needs_alert(is_essential=each.name in essential):
-                return each.record.alert_text(each.name, self._now_ms())
-        return None
+        found += [
+            (each.name, each.record.alert_text(each.name, self._now_ms()))
+            for each in self.certificates()
+            if each.record.needs_alert(is_essential=each.name in essential)
+        ]
+        return tuple(found[:ALERTS_MAX])
 
     def url(self, host: str | None) -> str | None:
         """Return the address of a public host, if it works."""

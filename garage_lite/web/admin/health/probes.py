@@ -95,7 +95,7 @@ async def observe(context: AdminContext) -> Observations:
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
         backup_error=backups.failure.message if backups.failure else None,
-        https_error=None if context.https is None else context.https.problem(),
+        https_errors=() if context.https is None else context.https.problems(),
         overdue_backup=backups.overdue_folder(context.now_ms()),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,
