@@ -78,6 +78,8 @@ allow_punycode = true
 [s3_api]
 api_bind_addr = "/run/garage/s3.sock"
 s3_region = "eu"
+strict_region = true
+signature_v2 = false
 root_domain = ".s3.example"
 public_endpoint = "https://s3.example:8443"
 public_endpoint_path_style = false

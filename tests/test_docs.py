@@ -191,7 +191,7 @@ def test_limits() -> None:
         "difference between the client's clock and the node's": (
             f"{limits.CLOCK_SKEW_SECONDS_MAX // 60} minutes"
         ),
-        "lifetime of a presigned URL": f"{limits.PRESIGN_SECONDS_MAX // 86_400} days",
+        "lifetime of a V4 presigned URL": f"{limits.PRESIGN_SECONDS_MAX // 86_400} days",
     }
     told = dict(rows(section(PAGES["k2v.md"], "Limits")))
     assert {what: re.split(r"[;:]", limit)[0] for what, limit in told.items()} == {

@@ -68,6 +68,8 @@ class S3ApiConfig:
     root_domain: str | None = None
     public_endpoint: str | None = None
     public_endpoint_path_style: bool | None = None
+    strict_region: bool = False
+    signature_v2: bool = True
     tls_certificate: str | None = None
     tls_key: str | None = None
 

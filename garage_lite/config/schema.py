@@ -315,6 +315,8 @@ _TLS_KEYS: Final[Mapping[str, Key]] = {
 S3_API_KEYS: Final[Mapping[str, Key]] = {
     "api_bind_addr": Key(_address),
     "s3_region": Key(_string, required=True),
+    "strict_region": Key(_bool),
+    "signature_v2": Key(_bool),
     "root_domain": Key(_string),
     "public_endpoint": Key(_endpoint),
     "public_endpoint_path_style": Key(_bool),

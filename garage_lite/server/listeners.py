@@ -309,6 +309,8 @@ def _s3_context(node: Node) -> S3Context:
         entropy=node.platform.entropy,
         settings=S3Settings(
             region=s3.s3_region,
+            strict_region=s3.strict_region,
+            signature_v2=s3.signature_v2,
             root_domain=s3.root_domain,
             public_endpoint=s3.public_endpoint,
             public_endpoint_path_style=s3.public_endpoint_path_style,
@@ -331,6 +333,7 @@ def _k2v_context(node: Node) -> K2vContext:
         clock=node.platform.clock,
         entropy=node.platform.entropy,
         region=node.config.s3_api.s3_region,
+        strict_region=node.config.s3_api.strict_region,
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
         log_requests=node.config.log_requests,

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.web.s3.auth import post_policy, post_signature, sigv2, sigv4
+from garage_lite.web.s3.auth import alternatives, post_policy, post_signature, sigv2, sigv4
 from garage_lite.web.s3.body import aws_chunked, chunk_signatures, form_data
 from garage_lite.web.s3.dispatch import verify_signature
 from garage_lite.web.s3.protocol import request, xml
@@ -82,6 +82,9 @@ def _signed_requests():
     yield f"GET /b/a%20b?{query}&X-Amz-Signature={signature(query, {'host': 'h'})[1]}\nhost: h"
     signed = quote(_signature_v2(f"GET\n\n\n{NOW_S + 60}\n/b/a%20b?acl"), safe="")
     yield f"GET /b/a%20b?acl&AWSAccessKeyId=GK1&Expires={NOW_S + 60}&Signature={signed}\nhost: h"
+    date = "Thu, 01 Jan 2026 00:00:00 GMT"
+    signed = _signature_v2(f"GET\n\n\n{date}\n/b/a%20b?acl")
+    yield f"GET /b/a%20b?acl\nhost: h\ndate: {date}\nauthorization: AWS GK1:{signed}"
 
 
 def _signature_v2(text):
@@ -234,7 +237,7 @@ REQUESTS = [text.encode() for text in _signed_requests()]
 TARGETS = {
     "signatures": Target(
         check_signature,
-        [sigv4, sigv2, request],
+        [sigv4, sigv2, alternatives, request],
         REQUESTS,
         [
             REQUESTS[1].replace(b"Jan 2026", b"Jan " + b"9" * 24),

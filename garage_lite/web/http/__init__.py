@@ -6,6 +6,8 @@ do.
     fallback    connection handler that uses only aiohttp's public interfaces
     internals   checks the private names that the fast path needs, to choose between the two
     limits      limit on connections, and what both handlers share
+    repair      repairs harmless faults in request heads before they are parsed
+    discard     reads the rest of a rejected body, so that the client gets the response
     request     a parsed request and its connection
     origin      the client's address and use of TLS, also behind a proxy
     response    responses and the functions that write them

@@ -28,6 +28,7 @@ from garage_lite.web.http.limits import (
     BoundedServer,
 )
 from garage_lite.web.http.middleware import Endpoint
+from garage_lite.web.http.repair import HeadRepair
 from garage_lite.web.http.request import HttpExchange
 
 WAITING_REQUESTS_MAX: Final = 2
@@ -124,11 +125,12 @@ class StrictConnection(BoundedConnection):
 class HttpConnection(StrictConnection):
     """A client connection that serves complete requests on the fast path."""
 
-    __slots__ = ("_direct", "_endpoint", "_full", "_held")
+    __slots__ = ("_direct", "_endpoint", "_full", "_held", "_repair")
 
     def __init__(self, server: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
         super().__init__(server, **settings)
         self._endpoint = endpoint
+        self._repair = HeadRepair(HEAD_BYTES_MAX)
         self._direct: asyncio.Task[None] | None = None
         self._held: asyncio.Future[None] | None = None
         """The future that aiohttp's loop waits on, hidden from aiohttp during a fast-path
@@ -137,6 +139,7 @@ class HttpConnection(StrictConnection):
         """Whether the body buffer was full at the last check."""
 
     def data_received(self, data: bytes) -> None:
+        data = self._repair.feed(data)
         waiter = self._waiter
         if waiter is None or waiter.done() or self._messages:
             super().data_received(data)

@@ -17,6 +17,7 @@ from aiohttp import EMPTY_PAYLOAD, HttpVersion, StreamReader, web
 from multidict import CIMultiDictProxy
 
 from garage_lite.core.errors import IncompleteBody
+from garage_lite.web.http.discard import discard_body
 from garage_lite.web.http.limits import (
     HEAD_BYTES_MAX,
     HEADER_SECONDS_MAX,
@@ -24,6 +25,7 @@ from garage_lite.web.http.limits import (
     BoundedServer,
 )
 from garage_lite.web.http.middleware import Endpoint
+from garage_lite.web.http.repair import HeadRepair
 from garage_lite.web.http.request import HttpExchange, SentResponse
 
 
@@ -84,7 +86,17 @@ class PlainConnection(BoundedConnection):
 class PlainHttpConnection(PlainConnection):
     """The counterpart of `HttpConnection`: a client connection to an `Endpoint`."""
 
-    __slots__ = ()
+    __slots__ = ("_repair",)
+
+    def __init__(self, server: BoundedServer, **settings: Any) -> None:
+        super().__init__(server, **settings)
+        self._repair = HeadRepair(HEAD_BYTES_MAX)
+
+    def data_received(self, data: bytes) -> None:
+        repaired = self._repair.feed(data)
+        if data and not repaired and self.is_idle:
+            self.set_deadline(HEADER_SECONDS_MAX)
+        super().data_received(repaired)
 
     def eof_received(self) -> bool:  # type: ignore[override]
         """Handle the client's half-close. Over TLS, no response can be sent after it."""
@@ -131,8 +143,7 @@ async def serve(endpoint: Endpoint, request: web.BaseRequest) -> SentResponse:
     connection.request_started(request.content)
     try:
         response = await endpoint.serve(exchange_of(request))
+        await discard_body(connection, request.content)
     finally:
         connection.request_finished()
-    if request.content.exception() is not None and not request.content.is_eof():
-        connection.force_close()  # or aiohttp would read the failed body and log its error
     return response

@@ -101,12 +101,12 @@ class BoundedServer(web.Server):
     def _eviction_victim(self, new: BoundedConnection) -> BoundedConnection:
         """Return the connection to evict.
 
-        Prefer the longest-inactive of the idle or stalled connections. Otherwise pick it from the
-        host with the most connections, so that one host cannot lock out the others. Otherwise
-        return `new`.
+        Prefer the longest-inactive of the idle, stalled or discarding connections. Otherwise pick
+        it from the host with the most connections, so that one host cannot lock out the others.
+        Otherwise return `new`.
         """
         now = self.loop.time()
-        candidates = [one for one in self._transports if one.is_evictable(now)]
+        candidates = [one for one in self._transports if one.is_discarding or one.is_evictable(now)]
         if not candidates:
             held = Counter(one.host for one in self._transports)
             most = max([held[new.host] + 2, *held.values()])
@@ -117,7 +117,15 @@ class BoundedServer(web.Server):
 class BoundedConnection(web.RequestHandler):
     """One connection of a `BoundedServer`."""
 
-    __slots__ = ("_deadline", "_server", "_writable", "head_is_too_large", "heard_at", "host")
+    __slots__ = (
+        "_deadline",
+        "_server",
+        "_writable",
+        "head_is_too_large",
+        "heard_at",
+        "host",
+        "is_discarding",
+    )
 
     def __init__(self, server: BoundedServer, **settings: Any) -> None:
         super().__init__(
@@ -134,6 +142,8 @@ class BoundedConnection(web.RequestHandler):
         self._deadline: asyncio.TimerHandle | None = None
         self._writable: asyncio.Future[None] | None = None
         self.head_is_too_large = False
+        self.is_discarding = False
+        """Whether the response has been sent and the rest of the request body is being read."""
         self.host = ""
         self.heard_at = server.loop.time()
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from aiohttp import web
 
@@ -27,6 +27,7 @@ from garage_lite.core.tracing import Tracer
 from garage_lite.systemd import INHERITED_PREFIX
 from garage_lite.web.http import fallback, internals
 from garage_lite.web.http.connection import HttpConnection
+from garage_lite.web.http.discard import discard_body
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import Endpoint, Service, TracedService
 from garage_lite.web.http.request import NO_REQUEST_ID, HttpExchange, SentResponse
@@ -34,9 +35,6 @@ from garage_lite.web.http.response import encode_head
 from garage_lite.web.http.tls import Certificate, ServerCertificates
 
 KEEPALIVE_SECONDS: Final = 120
-LINGER_SECONDS: Final = 5
-"""How long the rest of a rejected body is read and discarded, so that the client sees the
-response."""
 BACKLOG: Final = 512
 ACCEPTS_PER_ITERATION: Final = 64
 """Maximum connections accepted per loop iteration. Each uses a file descriptor for a few iterations
@@ -63,16 +61,22 @@ class HttpServer(BoundedServer):
         self._endpoint = endpoint
         self._fast = internals.are_usable()
         super().__init__(
-            endpoint.serve if self._fast else partial(fallback.serve, endpoint),
+            self._serve if self._fast else partial(fallback.serve, endpoint),
             CONNECTIONS_MAX,
             request_factory=HttpExchange if self._fast else None,
             handler_cancellation=True,
         )
 
+    async def _serve(self, exchange: HttpExchange) -> SentResponse:
+        """Serve a request that did not arrive completely, or had to wait for another."""
+        response = await self._endpoint.serve(exchange)
+        await discard_body(cast(BoundedConnection, exchange.protocol), exchange.payload)
+        return response
+
     def __call__(self) -> web.RequestHandler:
         settings = {
             "keepalive_timeout": KEEPALIVE_SECONDS,
-            "lingering_time": LINGER_SECONDS,
+            "lingering_time": 0,  # `discard_body` does this
             "read_bufsize": READ_BUFFER_BYTES,
         }
         if self._fast:

@@ -19,6 +19,8 @@ class K2vContext:
     clock: Clock
     entropy: Entropy
     region: str
+    strict_region: bool = False
+    """Whether signatures for another region are rejected."""
     has_layout: Callable[[], bool] = lambda: True
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     log_event: Callable[..., None] | None = None

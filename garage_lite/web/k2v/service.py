@@ -58,7 +58,9 @@ class K2vService:
 
     def __init__(self, context: K2vContext) -> None:
         self._context = context
-        self._verifier = Verifier(context.region, context.directory.key, SERVICE)
+        self._verifier = Verifier(
+            context.region, context.directory.key, SERVICE, strict_region=context.strict_region
+        )
         self.counts = RequestMetrics("api_endpoint")
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:

@@ -21,7 +21,12 @@ from garage_lite.web.s3.auth.permissions import (
     must_hide,
 )
 from garage_lite.web.s3.auth.post_signature import verify_form
-from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
+from garage_lite.web.s3.auth.sigv2 import (
+    HEADER_PREFIX,
+    is_presigned_v2,
+    verify_header_v2,
+    verify_presigned_v2,
+)
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder, ChunkedVariant
 from garage_lite.web.s3.body.chunk_signatures import SeedSignature
@@ -289,10 +294,13 @@ def verify_signature(
         )
         request.hoist(exclude=_IGNORED_IN_QUERY)
         return verified
-    if "authorization" in request.headers:
-        return verifier.verify_header(request.method, request.target, request.headers, now_s)
-    if query and is_presigned_v2(query):
+    authorization = request.header("authorization")
+    if query and is_presigned_v2(query) and not (authorization or "").startswith("AWS"):
         return verify_presigned_v2(verifier, request, now_s)
+    if authorization is not None:
+        if authorization.startswith(HEADER_PREFIX):
+            return verify_header_v2(verifier, request, now_s)
+        return verifier.verify_header(request.method, request.target, request.headers, now_s)
     return None
 
 
@@ -342,6 +350,5 @@ def body_of(
             seed = SeedSignature(
                 verified.signing_key, verified.timestamp, verified.scope, verified.signature
             )
-        assert announced.size is not None
         decoder = ChunkedDecoder(announced.form, announced.size, seed)
     return RequestBody(stream, announced, decoder, send_continue)

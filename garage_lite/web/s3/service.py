@@ -50,7 +50,12 @@ class S3Service:
 
     def __init__(self, context: S3Context) -> None:
         self._context = context
-        self._verifier = Verifier(context.settings.region, context.directory.key)
+        self._verifier = Verifier(
+            context.settings.region,
+            context.directory.key,
+            strict_region=context.settings.strict_region,
+            signature_v2=context.settings.signature_v2,
+        )
         self._environment = Environment(context.clock, context.settings.trusted_proxies)
         self.counts = RequestMetrics("api_endpoint")
 

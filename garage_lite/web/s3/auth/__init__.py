@@ -1,7 +1,9 @@
 """Authentication and authorization of S3 requests. The package does no I/O.
 
 sigv4           Signature Version 4, in a header or a presigned URL
-sigv2           URLs presigned with Signature Version 2
+alternatives    what a client may have signed before a proxy changed its request
+mismatch        the error for a wrong signature, with a likely cause
+sigv2           Signature Version 2, in a header or a presigned URL
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
 lock_headers    the Object Lock headers, and the permissions that they need

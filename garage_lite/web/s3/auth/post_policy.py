@@ -10,7 +10,7 @@ import binascii
 import json
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import AccessDenied
@@ -22,7 +22,8 @@ _EXEMPT_FIELDS: Final = frozenset(
 )
 """Fields that need no condition, in addition to those that start with x-ignore-."""
 _EXPIRATION: Final = re.compile(
-    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,9})?Z", re.ASCII
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d):([0-5]\d|60)(?:[.,]\d+)?(Z|[+-]\d\d:\d\d)",
+    re.ASCII | re.IGNORECASE,
 ).fullmatch
 
 
@@ -57,13 +58,12 @@ class PostPolicy(NamedTuple):
     def check(self, fields: Mapping[str, str], now_s: float) -> None:
         """Check that every condition holds and that every field is covered by a condition.
 
-        `fields` are keyed by lower-case name. Raises AccessDenied.
+        `fields` are keyed by lower-case name. A missing field counts as empty. Raises AccessDenied.
         """
         if now_s >= self.expires_s:
             raise _refused("Policy expired.")
         for condition in self.conditions:
-            given = fields.get(condition.field)
-            if given is None or not condition.holds(given):
+            if not condition.holds(fields.get(condition.field, "")):
                 raise _refused(f"Policy Condition failed: {condition.text}")
         covered = {condition.field for condition in self.conditions} | _EXEMPT_FIELDS
         extra = [
@@ -80,7 +80,7 @@ def _refused(reason: str) -> AccessDenied:
 def read_policy(text: str) -> PostPolicy:
     """Parse the policy field, which is base64-encoded JSON. Raises InvalidPolicyDocument."""
     try:
-        document = json.loads(base64.b64decode(text, validate=True))
+        document = json.loads(base64.b64decode("".join(text.split()), validate=True))
     except (ValueError, binascii.Error, RecursionError) as error:
         raise _invalid("Invalid JSON.") from error
     if not isinstance(document, dict):
@@ -104,7 +104,9 @@ def _expiration(text: Any) -> float:
     found = _EXPIRATION(text) if isinstance(text, str) else None
     try:
         if found is not None:
-            return datetime.fromisoformat(found[1]).replace(tzinfo=UTC).timestamp()
+            # The seconds are added separately, because RFC 3339 allows a leap second.
+            minute = datetime.fromisoformat(f"{found[1]}{found[3]}".upper())
+            return minute.timestamp() + int(found[2])
     except ValueError:
         pass
     raise _invalid(f"Invalid 'expiration' value: '{text}'")
@@ -122,6 +124,8 @@ def _length_range(item: Any) -> tuple[int, int] | None:
 def _length(limit: Any) -> int:
     if isinstance(limit, str) and limit.isascii() and limit.isdigit() and len(limit) < 20:
         return int(limit)
+    if isinstance(limit, float) and limit.is_integer():
+        limit = int(limit)
     if not isinstance(limit, int) or isinstance(limit, bool) or limit < 0:
         raise _invalid("content-length-range takes two numbers.")
     return limit

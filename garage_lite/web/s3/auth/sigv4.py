@@ -2,7 +2,8 @@
 
 See "Authenticating Requests (AWS Signature Version 4)", Amazon S3 API Reference. This module does
 no I/O: the caller supplies the time and the key lookup. Paths and queries are decoded and
-re-encoded before hashing, because proxies rewrite them.
+re-encoded before hashing, because proxies rewrite them. After a mismatch, the equivalent requests
+of alternatives.py are tried.
 
 Verification takes about 8 us per request. It uses one regular expression, caches signing keys,
 avoids strptime and does not re-quote plain paths.
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 import hmac
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
@@ -24,6 +25,8 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from garage_lite.core.limits import CLOCK_SKEW_SECONDS_MAX, PRESIGN_SECONDS_MAX
 from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.web.s3.auth.alternatives import SignedParts, alternatives
+from garage_lite.web.s3.auth.mismatch import likely_cause, mismatch, public_headers, public_query
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import decode_query_part
 from garage_lite.web.s3.protocol.signature import SigningKey, VerifiedSignature
@@ -31,6 +34,15 @@ from garage_lite.web.s3.protocol.signature import SigningKey, VerifiedSignature
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 S3: Final = "s3"
 UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
+EMPTY_PAYLOAD: Final = sha256().hexdigest()
+_DAY_SECONDS: Final = 86_400
+_REGION_CHARACTERS_MAX: Final = 255
+"""Regions are part of the keys of `SigningKeys`, so their length is limited."""
+_NEED_NO_SIGNATURE: Final = frozenset(
+    ["x-amz-content-sha256", "x-amz-date", "x-amz-cf-id", "x-amz-user-agent"]
+)
+"""The first two are part of the signed text wherever they take effect. The others, which CloudFront
+and browser SDKs add, have no effect."""
 _DUMMY_SECRET: Final = "0" * 64
 """Dummy secret for unknown access keys, so that they take as long to check as known ones."""
 
@@ -38,6 +50,9 @@ _AUTHORIZATION = re.compile(
     r"AWS4-HMAC-SHA256 +Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,"
     r"\s*Signature=([0-9a-f]{64})\s*"
 ).fullmatch
+_AUTHORIZATION_FIELD = re.compile(r"(\w+) *= *([^,\s]+)[,\s]*")
+_SIGNATURE = re.compile(r"[0-9a-fA-F]{64}").fullmatch
+_FRACTION = re.compile(r"[.,][0-9]+(?=Z)")
 _TIMESTAMP = re.compile(r"(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z", re.ASCII).fullmatch
 _PLAIN_PATH = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch
 _PLAIN_QUERY = re.compile(r"[A-Za-z0-9_.~-]*").fullmatch
@@ -145,17 +160,22 @@ def canonical_request(
 ) -> str:
     """Return the canonical request, whose hash is signed. `path` is raw and `query` is canonical.
 
-    Raises SignatureDoesNotMatch if a signed header is missing.
+    A signed header that is missing counts as empty.
     """
+    return _canonical_text(method, canonical_path(path), query, headers, signed_headers, payload)
+
+
+def _canonical_text(
+    method: str, path: str, query: str, headers: Headers, signed_headers: str, payload: str
+) -> str:
     names, form = _canonical_headers(signed_headers)
     try:
         lines = form % tuple(map(headers.__getitem__, names))
-    except KeyError as error:
-        message = f"The signed header {error.args[0]!r} is not there."
-        raise S3Error("SignatureDoesNotMatch", message) from None
+    except KeyError:
+        lines = form % tuple(headers.get(name, "") for name in names)
     if "  " in lines or "\t" in lines:
         lines = _BLANKS.sub(" ", lines)
-    return f"{method}\n{canonical_path(path)}\n{query}\n{lines}\n{signed_headers}\n{payload}"
+    return f"{method}\n{path}\n{query}\n{lines}\n{signed_headers}\n{payload}"
 
 
 @lru_cache(maxsize=16)
@@ -167,18 +187,32 @@ def _canonical_headers(signed_headers: str) -> tuple[list[str], str]:
 
 def sign(signing_key: SigningKey, timestamp: str, scope: str, canonical: str) -> str:
     """Return the signature of a canonical request in hexadecimal."""
-    digest = sha256(canonical.encode("utf-8", "surrogateescape")).hexdigest()
-    text = f"{ALGORITHM}\n{timestamp}\n{scope}\n{digest}"
+    text = _string_to_sign(timestamp, scope, canonical)
     return signing_key.sign(text.encode("utf-8", "surrogateescape"))
 
 
+def _string_to_sign(timestamp: str, scope: str, canonical: str) -> str:
+    digest = sha256(canonical.encode("utf-8", "surrogateescape")).hexdigest()
+    return f"{ALGORITHM}\n{timestamp}\n{scope}\n{digest}"
+
+
 class Verifier:
-    """A signature verifier for one region. `find_key` maps an access key id to its key, or None."""
+    """The signature verifier of an endpoint. `find_key` maps an access key id to its key, or None.
+
+    Signatures for any region are accepted unless `strict_region` is set.
+    """
 
     def __init__(
-        self, region: str, find_key: Callable[[str], AccessKey | None], service: str = S3
+        self,
+        region: str,
+        find_key: Callable[[str], AccessKey | None],
+        service: str = S3,
+        *,
+        strict_region: bool = False,
+        signature_v2: bool = True,
     ) -> None:
-        self.region = region
+        self.required_region = region if strict_region else None
+        self.accepts_v2 = signature_v2 and service == S3
         self.service = service
         self.signing_keys = SigningKeys(service=service)
         self._find_key = find_key
@@ -195,79 +229,99 @@ class Verifier:
         """Verify a request that has an Authorization header. Raises S3Error."""
         text = headers.get("authorization") or ""
         found = _AUTHORIZATION(text)
-        if found is None:
-            raise _unreadable_authorization(text)
-        credential, signed_headers, signature = found.groups()
-        timestamp = headers.get("x-amz-date") or _timestamp_of_date(headers.get("date"))
-        claim = _claim_of_header(credential, signed_headers, timestamp, self.region, self.service)
-        _check_skew(claim.timestamp, now_s)
-        payload = headers.get("x-amz-content-sha256")
-        if payload is None and self.service != S3:
-            payload = UNSIGNED_PAYLOAD
-        if payload is None:
-            raise S3Error(
-                "InvalidRequest", "Missing required header for this request: x-amz-content-sha256"
-            )
+        credential, signed_headers, signature = (
+            found.groups() if found else _parse_authorization(text)
+        )
+        timestamp = timestamp_of(headers.get("x-amz-date") or headers.get("date") or "")
         path, _, query = target.partition("?")
         query = query and canonical_query(query)
-        return self._check(claim, signature, method, path, query, headers, payload)
+        # Clients call GetBucketLocation to find out which region to sign for.
+        region = None if query == "location=" and method == "GET" else self.required_region
+        claim = _claim_of_header(credential, signed_headers, timestamp, region, self.service)
+        check_skew(claim.timestamp, now_s)
+        payload = headers.get("x-amz-content-sha256")
+        payloads = (UNSIGNED_PAYLOAD, EMPTY_PAYLOAD) if payload is None else (payload,)
+        return self._check(claim, signature, method, path, query, headers, payloads, {})
 
     def verify_query(
         self, method: str, target: str, query: Mapping[str, str], headers: Headers, now_s: int
     ) -> VerifiedSignature:
-        """Verify a presigned request, whose decoded parameters are `query`. Raises S3Error."""
-        if "authorization" in headers:
+        """Verify a presigned request, whose decoded parameters are `query`. Raises S3Error.
+
+        An Authorization header of another scheme is ignored, since clients keep it on a redirect.
+        """
+        if headers.get("authorization", "").startswith("AWS"):
             raise S3Error(
                 "InvalidArgument",
                 "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter or the"
                 " Authorization header should be specified.",
             )
-        claim = _claim_of_query(query, self.region, now_s, self.service)
+        claim = _claim_of_query(query, self.required_region, now_s, self.service)
         payload = query.get("X-Amz-Content-Sha256") or headers.get("x-amz-content-sha256")
         path, raw_query = split_target(target)
         canonical = canonical_query(raw_query, without="X-Amz-Signature")
-        signature, payload = query["X-Amz-Signature"], payload or UNSIGNED_PAYLOAD
-        return self._check(claim, signature, method, path, canonical, headers, payload)
+        signature = query["X-Amz-Signature"].lower()
+        payloads = (payload, UNSIGNED_PAYLOAD) if payload else (UNSIGNED_PAYLOAD,)
+        verified = self._check(claim, signature, method, path, canonical, headers, payloads, query)
+        return verified._replace(payload=payload) if payload else verified
 
     def _check(
         self,
         claim: _Claim,
         signature: str,
         method: str,
-        path: str,
+        raw_path: str,
         query: str,
         headers: Headers,
-        payload: str,
+        payloads: Sequence[str],
+        parameters: Mapping[str, str],
     ) -> VerifiedSignature:
+        """Verify the signature. See `alternatives` for the last two arguments."""
         key_id, date, region, signed_headers, timestamp, scope = claim
         _check_all_signed(tuple(headers), signed_headers)
         key, secret = self.secret_of(key_id)
         signing_key = self.signing_keys.get(secret, date, region)
         if self.service != S3:
-            path = quote_from_bytes(path.encode("utf-8", "surrogateescape"), safe="/-_.~")
-        canonical = canonical_request(method, path, query, headers, signed_headers, payload)
-        expected = sign(signing_key, timestamp, scope, canonical)
-        valid = signature.isascii() and hmac.compare_digest(expected, signature)
-        signer = require_signer(valid, key, key_id)
+            raw_path = quote_from_bytes(raw_path.encode("utf-8", "surrogateescape"), safe="/-_.~")
+        payload = payloads[0]
+        parts = (method, canonical_path(raw_path), query, headers, signed_headers, payload)
+        valid = _matches(signing_key, claim, _canonical_text(*parts), signature)
+        signer = require_key(key, key_id)
+        if not valid:
+            received = SignedParts(*parts)
+            for other in alternatives(received, raw_path, payloads, parameters):
+                if _matches(signing_key, claim, _canonical_text(*other), signature):
+                    payload = other.payload
+                    break
+            else:
+                raise _mismatch(claim, received)
+        payload = payload or UNSIGNED_PAYLOAD
         return VerifiedSignature(signer, payload, timestamp, scope, signing_key, signature)
 
 
-def require_signer(valid: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
-    """Return the key if it exists and the signature is valid.
+def _matches(signing_key: SigningKey, claim: _Claim, canonical: str, signature: str) -> bool:
+    expected = sign(signing_key, claim.timestamp, claim.scope, canonical)
+    return signature.isascii() and hmac.compare_digest(expected, signature)
 
-    Raises InvalidAccessKeyId or SignatureDoesNotMatch.
-    """
+
+def _mismatch(claim: _Claim, received: SignedParts) -> S3Error:
+    public = received._replace(
+        query=public_query(received.query), headers=public_headers(received.headers)
+    )
+    return mismatch(
+        claim.access_key_id,
+        likely_cause(received.headers, received.signed_headers.lower().split(";")),
+        ("StringToSign", _string_to_sign(claim.timestamp, claim.scope, _canonical_text(*received))),
+        ("CanonicalRequest", _canonical_text(*public)),
+    )
+
+
+def require_key(key: AccessKey | None, access_key_id: str) -> AccessKey:
+    """Return the key if it exists. Raises InvalidAccessKeyId."""
     if key is None:
         raise S3Error(
             "InvalidAccessKeyId",
             "The AWS Access Key Id you provided does not exist in our records.",
-            ("AWSAccessKeyId", access_key_id),
-        )
-    if not valid:
-        raise S3Error(
-            "SignatureDoesNotMatch",
-            "The request signature we calculated does not match the signature you provided."
-            " Check your key and signing method.",
             ("AWSAccessKeyId", access_key_id),
         )
     return key
@@ -275,7 +329,7 @@ def require_signer(valid: bool, key: AccessKey | None, access_key_id: str) -> Ac
 
 @lru_cache(maxsize=16)
 def _claim_of_header(
-    credential: str, signed_headers: str, timestamp: str, region: str, expected_service: str
+    credential: str, signed_headers: str, timestamp: str, region: str | None, expected_service: str
 ) -> _Claim:
     """Parse the header's parameters. Cached, because a client's stay the same within a second."""
     fields = credential_fields(credential)
@@ -290,9 +344,14 @@ def _claim_of_header(
         raise S3Error(
             "AuthorizationHeaderMalformed",
             f"The authorization header is malformed; {problem}",
-            ("Region", region),
+            *region_details(region),
         )
     return _claim(fields, signed_headers, timestamp)
+
+
+def region_details(required_region: str | None) -> list[tuple[str, str]]:
+    """Return the error detail from which clients learn the region that they must sign for."""
+    return [] if required_region is None else [("Region", required_region)]
 
 
 def _claim(fields: tuple[str, str, str, str], signed_headers: str, timestamp: str) -> _Claim:
@@ -301,15 +360,27 @@ def _claim(fields: tuple[str, str, str, str], signed_headers: str, timestamp: st
     return _Claim(key_id, date, region, signed_headers, timestamp, scope)
 
 
+def _parse_authorization(text: str) -> tuple[str, str, str]:
+    """Return the credential, signed headers and signature of a header in an unusual spelling."""
+    rest = text.removeprefix(ALGORITHM).lstrip()
+    fields: dict[str, str] = {}
+    position = 0
+    while (found := _AUTHORIZATION_FIELD.match(rest, position)) and found[1] not in fields:
+        fields[found[1]], position = found[2], found.end()
+    if (
+        not text.startswith(ALGORITHM)
+        or position < len(rest)
+        or rest.endswith(",")  # there was a second, empty Authorization header
+        or not fields.keys() >= {"Credential", "SignedHeaders"}
+        or not _SIGNATURE(fields.get("Signature", ""))
+    ):
+        raise _unreadable_authorization(text)
+    return fields["Credential"], fields["SignedHeaders"], fields["Signature"].lower()
+
+
 def _unreadable_authorization(text: str) -> S3Error:
     if not text.strip():
         return S3Error("AccessDenied", "Access Denied.")
-    if text.startswith("AWS "):
-        return S3Error(
-            "InvalidRequest",
-            "The authorization mechanism you have provided is not supported."
-            " Please use AWS4-HMAC-SHA256.",
-        )
     if text.startswith("AWS4-ECDSA"):
         return S3Error("NotImplemented", "AWS Signature Version 4A is not implemented.")
     if not text.startswith(ALGORITHM):
@@ -328,20 +399,30 @@ def credential_fields(credential: str) -> tuple[str, str, str, str] | None:
     fields = credential.rsplit("/", 4)
     if len(fields) != 5 or fields[4] != "aws4_request" or not fields[0]:
         return None
+    if len(fields[2]) > _REGION_CHARACTERS_MAX or not fields[2].isprintable():
+        return None
     return fields[0], fields[1], fields[2], fields[3]
 
 
 def scope_problem(
-    fields: tuple[str, str, str, str], region: str, timestamp: str, expected_service: str = S3
+    fields: tuple[str, str, str, str],
+    region: str | None,
+    timestamp: str,
+    expected_service: str = S3,
 ) -> str | None:
-    """Return why the credential does not match this endpoint and the date of `timestamp`, or
-    None."""
+    """Return why the credential does not match this endpoint and the date of `timestamp`, or None.
+
+    A `region` of None allows any. The date may be a day off, as with a client that uses local time.
+    """
     _, date, credential_region, service = fields
-    if credential_region != region:
+    if region is not None and credential_region != region:
         return f"the region '{credential_region}' is wrong; expecting '{region}'"
     if service != expected_service:
         return f"incorrect service '{service}'. This endpoint belongs to '{expected_service}'."
-    if seconds_of(timestamp) is not None and date != timestamp[:8]:
+    if (signed_at := seconds_of(timestamp)) is None or date == timestamp[:8]:
+        return None
+    same_time = seconds_of(date + timestamp[8:])
+    if same_time is None or abs(same_time - signed_at) > _DAY_SECONDS:
         return (
             f"invalid credential date '{date}'."
             f" This date is not the same as X-Amz-Date: '{timestamp[:8]}'."
@@ -349,18 +430,23 @@ def scope_problem(
     return None
 
 
-def _timestamp_of_date(date: str | None) -> str:
-    """Convert the Date header to a signature timestamp, for requests without x-amz-date."""
+@lru_cache(maxsize=16)
+def timestamp_of(date: str) -> str:
+    """Convert the value of x-amz-date or Date to a signature timestamp. Return it unchanged if it
+    is invalid."""
+    if _TIMESTAMP(whole_seconds := _FRACTION.sub("", date[:64])):
+        return whole_seconds
     try:
-        parsed = parsedate_to_datetime(date or "")
+        parsed = parsedate_to_datetime(date)
         # A date without a zone (`-0000`) is in UTC.
         moment = parsed.astimezone(UTC) if parsed.tzinfo else parsed
     except (ValueError, OverflowError):
-        return date or ""
+        return date
     return moment.strftime("%Y%m%dT%H%M%SZ")
 
 
-def _check_skew(timestamp: str, now_s: int) -> None:
+def check_skew(timestamp: str, now_s: int) -> None:
+    """Raise AccessDenied for an invalid timestamp, or RequestTimeTooSkewed."""
     signed_at = seconds_of(timestamp)
     if signed_at is None:
         raise S3Error(
@@ -377,7 +463,7 @@ def _check_skew(timestamp: str, now_s: int) -> None:
 
 
 def _claim_of_query(
-    query: Mapping[str, str], region: str, now_s: int, expected_service: str
+    query: Mapping[str, str], region: str | None, now_s: int, expected_service: str
 ) -> _Claim:
     values = [query.get(name, "") for name in _PRESIGNED]
     if not all(values):
@@ -400,7 +486,7 @@ def _claim_of_query(
         raise S3Error(
             "AuthorizationQueryParametersError",
             f"Error parsing the X-Amz-Credential parameter; {problem}",
-            ("Region", region),
+            *region_details(region),
         )
     _check_lifetime(timestamp, expires, now_s)
     return _claim(fields, signed_headers, timestamp)
@@ -414,7 +500,7 @@ def _check_lifetime(timestamp: str, expires: str, now_s: int) -> None:
     signed_at = seconds_of(timestamp)
     if signed_at is None:
         raise _query_error("X-Amz-Date must be in the ISO8601 form yyyyMMddTHHmmssZ")
-    if not re.fullmatch(r"-?[0-9]{1,18}", expires):
+    if not re.fullmatch(r"[+-]?[0-9]{1,18}", expires):
         raise _query_error("X-Amz-Expires should be a number")
     lifetime = int(expires)
     if not 0 <= lifetime <= PRESIGN_SECONDS_MAX:
@@ -439,16 +525,13 @@ def _check_lifetime(timestamp: str, expires: str, now_s: int) -> None:
 
 @lru_cache(maxsize=16)
 def _check_all_signed(headers: tuple[str, ...], signed_headers: str) -> None:
-    """Check that Host and all x-amz-* headers are signed.
-
-    x-amz-content-sha256 is exempt, because its value is part of the canonical request anyway.
-    """
-    signed = signed_headers.split(";")
+    """Check that Host and all x-amz-* headers that have an effect are signed."""
+    signed = signed_headers.lower().split(";")
     missing = [] if "host" in signed else ["host"]
     missing += [
         name
         for name in headers
-        if name[:6] == "x-amz-" and name not in signed and name != "x-amz-content-sha256"
+        if name[:6] == "x-amz-" and name not in signed and name not in _NEED_NO_SIGNATURE
     ]
     if missing:
         raise S3Error(

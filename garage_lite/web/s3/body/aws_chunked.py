@@ -6,7 +6,8 @@
 
 Three variants are supported: signed, signed with trailers, and unsigned with trailers. The
 signatures are verified in chunk_signatures.py. The line length and the number of tiny chunks are
-limited.
+limited. Clients differ in the line ends after the last chunk, so the final CRLF may be missing or
+repeated.
 
 See "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks",
 Amazon S3 API Reference.
@@ -18,7 +19,8 @@ import re
 from enum import Enum
 from typing import Final
 
-from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.errors import BodyTooLarge, IncompleteBody
+from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.ports import Buffer
 from garage_lite.web.s3.body.chunk_signatures import ChunkSignatures, SeedSignature
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -29,7 +31,7 @@ FREE_CHUNKS: Final = 1024
 """This many chunks may have any size. Further chunks must average at least `CHUNK_BYTES_MIN`."""
 CHUNK_BYTES_MIN: Final = 512
 
-_CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?").fullmatch
+_CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,16})(?:;chunk-signature=([0-9a-fA-F]{64}))?").fullmatch
 _TRAILER_LINE = re.compile(rb"([A-Za-z0-9-]+)[ \t]*:[ \t]*([\x21-\x7e]*)[ \t\n]*").fullmatch
 
 
@@ -52,15 +54,17 @@ class _State(Enum):
 class ChunkedDecoder:
     """An incremental decoder. Pass the body to `feed` as it arrives, and call `finish` at the end.
 
-    The content must be exactly `decoded_length` (x-amz-decoded-content-length) bytes long. Content
-    is returned before its chunk's signature is verified. The caller must pass all of it to
-    `signatures.update`, and nothing may become visible before `signatures.finish` has returned.
+    The content must be exactly `decoded_length` (x-amz-decoded-content-length) bytes long, unless
+    that is None. Content is returned before its chunk's signature is verified. The caller must pass
+    all of it to `signatures.update`, and nothing may become visible before `signatures.finish` has
+    returned.
 
-    Raises IncompleteBody, SignatureDoesNotMatch, InvalidChunkSizeError or MalformedTrailerError.
+    Raises IncompleteBody, BodyTooLarge, SignatureDoesNotMatch, InvalidChunkSizeError or
+    MalformedTrailerError.
     """
 
     def __init__(
-        self, form: ChunkedVariant, decoded_length: int, seed: SeedSignature | None
+        self, form: ChunkedVariant, decoded_length: int | None, seed: SeedSignature | None
     ) -> None:
         if (seed is None) != (form is ChunkedVariant.UNSIGNED_TRAILER):
             raise ValueError("signed chunks need a seed, unsigned ones have none")
@@ -92,7 +96,10 @@ class ChunkedDecoder:
                 pieces.append(piece)
                 continue
             if self._state is _State.END:
-                raise S3Error("IncompleteBody", "There are bytes after the last chunk.")
+                self._tail = data[position:]
+                if len(self._tail) > LINE_BYTES_MAX or self._tail.strip(b"\r\n"):
+                    raise S3Error("IncompleteBody", "There are bytes after the last chunk.")
+                break
             line_end = data.find(b"\r\n", position, position + LINE_BYTES_MAX + 2)
             if line_end < 0:
                 if end - position > LINE_BYTES_MAX + 1:
@@ -105,10 +112,15 @@ class ChunkedDecoder:
 
     def finish(self) -> None:
         """Raise IncompleteBody unless the body is complete."""
-        if self._state is not _State.END or self._received != self._length:
+        if self._state is _State.TRAILER and self._tail[-1:] in (b"", b"\n"):
+            if last_trailer := self._tail.rstrip(b"\n"):
+                self._trailer(last_trailer)
+            self._line(b"")
+        if self._state is not _State.END or self._length not in (None, self._received):
+            expected = "" if self._length is None else f" of {self._length}"
             raise IncompleteBody(
                 "The request body terminated unexpectedly:"
-                f" {self._received} of {self._length} bytes arrived."
+                f" {self._received}{expected} bytes arrived."
             )
 
     def _take(self, piece: Buffer) -> None:
@@ -138,15 +150,17 @@ class ChunkedDecoder:
         self._left = int(found[1], 16)
         self._received += self._left
         self._chunks += 1
-        if self._received > self._length:
+        if self._length is not None and self._received > self._length:
             raise IncompleteBody(
                 f"The chunks hold more than the {self._length} bytes announced by"
                 " x-amz-decoded-content-length."
             )
+        if self._received > PUT_BYTES_MAX:
+            raise BodyTooLarge
         if self._chunks > FREE_CHUNKS + self._received // CHUNK_BYTES_MIN:
             raise S3Error("InvalidChunkSizeError", "Too many chunks are too small.")
         if self.signatures:
-            self.signatures.begin_chunk(self._left, found[2].decode())
+            self.signatures.begin_chunk(self._left, found[2].decode().lower())
         self._state = _State.CONTENT if self._left else _State.TRAILER
 
     def _trailer(self, line: bytes) -> None:

@@ -31,9 +31,8 @@ _PREAMBLE_BYTES_MAX: Final = 1024
 _PADDING_BYTES_MAX: Final = 64
 """Maximum whitespace after a boundary."""
 
-_BOUNDARY: Final = re.compile(
-    r"""[0-9A-Za-z'()+_,./:=? -]{0,69}[0-9A-Za-z'()+_,./:=?-]"""
-).fullmatch
+_BOUNDARY: Final = re.compile(r"[ -~]{0,199}[!-~]").fullmatch
+"""Clients exceed RFC 2046, which allows only 70 characters and not all punctuation."""
 _PARAMETER: Final = re.compile(r""";\s*([\w*-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^;"\s]+))""", re.S)
 _ESCAPED: Final = re.compile(r'\\(["\\])')
 
@@ -149,8 +148,8 @@ class FormDecoder:
 def _part(headers: bytes) -> PartStart:
     try:
         lines = headers.decode().split("\r\n")
-    except UnicodeDecodeError as error:
-        raise malformed() from error
+    except UnicodeDecodeError:  # a file name from a page that is not in UTF-8
+        lines = headers.decode("latin-1").split("\r\n")
     for line in lines:
         header, _, value = line.partition(":")
         if header.strip().lower() == "content-disposition":
@@ -159,13 +158,12 @@ def _part(headers: bytes) -> PartStart:
 
 
 def _disposition(value: str) -> PartStart:
-    kind, _, _ = value.partition(";")
     parameters = {
         found[1].lower(): _unescaped(found[2]) if found[2] is not None else found[3]
         for found in _PARAMETER.finditer(value)
     }
     name = parameters.get("name")
-    if kind.strip().lower() != "form-data" or not name:
+    if not name:
         raise malformed()
     file_name = parameters.get("filename")
     extended = parameters.get("filename*", "")

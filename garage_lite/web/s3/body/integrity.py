@@ -100,6 +100,8 @@ def parse_declared_body(headers: Mapping[str, str], payload: str) -> DeclaredBod
     InvalidDigest, InvalidArgument, InvalidRequest, MissingContentLength or EntityTooLarge.
     """
     form = _FORMS.get(payload)
+    if "x-amz-trailer" in headers and payload == UNSIGNED_PAYLOAD and _is_aws_chunked(headers):
+        form = ChunkedVariant.UNSIGNED_TRAILER  # as SDKs send it with Signature Version 2
     sha256 = _payload_hash(payload) if form is None else None
     algorithm = value = trailer = None
     if "x-amz-trailer" in headers or "-checksum-" in " ".join(headers):
@@ -115,6 +117,10 @@ def parse_declared_body(headers: Mapping[str, str], payload: str) -> DeclaredBod
     md5 = _content_md5(headers["content-md5"]) if "content-md5" in headers else None
     wanted = _WANTED[algorithm, sha256 is not None]
     return DeclaredBody(size, form, sha256, md5, algorithm, value, trailer, wanted)
+
+
+def _is_aws_chunked(headers: Mapping[str, str]) -> bool:
+    return "aws-chunked" in headers.get("content-encoding", "")
 
 
 def _payload_hash(payload: str) -> bytes | None:
@@ -135,10 +141,12 @@ def _payload_hash(payload: str) -> bytes | None:
 def _size(header: Header, form: ChunkedVariant | None) -> int | None:
     if form is not None:
         text = header("x-amz-decoded-content-length")
-        if text is None or not _LENGTH(text):
+        if not text:
+            return None
+        if not _LENGTH(text):
             raise S3Error(
                 "MissingContentLength",
-                "You must provide the x-amz-decoded-content-length HTTP header.",
+                "The x-amz-decoded-content-length HTTP header must be a number.",
             )
         return int(text)
     text = header("content-length")
@@ -162,31 +170,25 @@ def _content_md5(text: str) -> bytes:
 def _additional(
     headers: Mapping[str, str], form: ChunkedVariant | None
 ) -> tuple[str | None, bytes | None, str | None]:
-    """Return the algorithm, value and trailer name of the additional checksum, if there is one."""
-    checksums = [name for name in headers if name[:15] == _HEADER_PREFIX]
-    sdk_algorithm = headers.get("x-amz-sdk-checksum-algorithm")
+    """Return the algorithm, value and trailer name of the additional checksum, if there is one.
+
+    x-amz-sdk-checksum-algorithm is ignored, because the checksum's own header names the algorithm.
+    """
+    checksums = [name for name in headers if name[:15] == _HEADER_PREFIX and headers[name]]
     trailer = headers.get("x-amz-trailer")
     given = [name for name in checksums if name in CHECKSUM_HEADERS]
     if len(given) + sum(name in _ABOUT_CHECKSUMS for name in checksums) < len(checksums):
         raise _unsupported_checksum()
-    trailers = _declared_trailers(trailer, form)
+    trailers = [name for name in _declared_trailers(trailer, form) if name not in given]
     if len(given) + len(trailers) > 1 or any("," in headers[name] for name in given):
         raise S3Error(
             "InvalidRequest",
             "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
         )
     if not given and not trailers:
-        if sdk_algorithm is not None:
-            raise S3Error(
-                "InvalidRequest",
-                "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or"
-                " x-amz-trailer headers were found.",
-            )
         return None, None, None
     name = (given or trailers)[0]
     algorithm = CHECKSUM_HEADERS[name]
-    if sdk_algorithm is not None and sdk_algorithm.upper() != algorithm:
-        raise S3Error("InvalidRequest", "Value for x-amz-sdk-checksum-algorithm header is invalid.")
     if trailers:
         return algorithm, None, name
     value = decode_checksum(algorithm, headers[name])
@@ -208,7 +210,7 @@ def _unsupported_checksum() -> S3Error:
 
 
 def _declared_trailers(text: str | None, form: ChunkedVariant | None) -> list[str]:
-    if text is None:
+    if not text:
         return []
     names = [name.strip().lower() for name in text.split(",") if name.strip()]
     for name in names:

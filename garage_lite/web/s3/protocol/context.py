@@ -31,6 +31,10 @@ class S3Settings:
     host_id: str = "garage-lite"
     """Identifies this node in responses (HostId)."""
     trusted_proxies: tuple[str, ...] = ()
+    strict_region: bool = False
+    """Whether requests for another region are rejected."""
+    signature_v2: bool = True
+    """Whether Signature Version 2 is accepted."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,8 +66,9 @@ def test_every_field_must_be_covered() -> None:
     assert refusal(without_bucket, FIELDS) == "Extra input fields: bucket"
 
 
-def test_a_field_that_a_condition_names_must_be_there() -> None:
-    assert "$x-amz-meta-a" in refusal(policy(["starts-with", "$x-amz-meta-a", ""]), FIELDS)
+def test_a_missing_field_counts_as_empty() -> None:
+    policy(["starts-with", "$x-amz-meta-a", ""]).check(FIELDS, 0)
+    assert "$x-amz-meta-a" in refusal(policy(["starts-with", "$x-amz-meta-a", "a"]), FIELDS)
 
 
 def test_values_are_compared_with_their_case() -> None:
@@ -115,3 +116,16 @@ def test_documents_that_are_no_policies(text: str) -> None:
     with pytest.raises(S3Error) as refused:
         read_policy(text)
     assert refused.value.code == "InvalidPolicyDocument"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "1970-01-01t00:01:00z",
+        "1970-01-01T02:01:00.0123456789+02:00",
+        "1969-12-31T23:31:00-00:30",
+        "1970-01-01T00:00:60Z",
+    ],
+)
+def test_every_rfc_3339_expiration_is_read(text):
+    assert read_policy(encoded({"expiration": text, "conditions": []})).expires_s == 60

@@ -10,7 +10,6 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import boto3
-import pytest
 import pytest_asyncio
 from botocore.config import Config
 
@@ -107,14 +106,16 @@ async def test_nothing_else_can_be_made_of_a_url(w: S3World) -> None:
         ("&response-content-type=text/html", "SignatureDoesNotMatch"),
         ("&tagging", "SignatureDoesNotMatch"),
         ("&%74agging", "SignatureDoesNotMatch"),
-        ("&attributes", "InvalidRequest"),
+        ("&attributes", "SignatureDoesNotMatch"),
+        ("&versionid=null", "SignatureDoesNotMatch"),
         ("&x-amz-checksum-mode=ENABLED", "SignatureDoesNotMatch"),
     ):
         assert (await use(w, "GET", target + change)).code == code
     assert (await use(w, "GET", target, x_amz_checksum_mode="ENABLED")).status == 403
     assert (await use(w, "DELETE", target)).code == "SignatureDoesNotMatch"
     assert (await use(w, "GET", target.replace(w.key.id, "GK0"))).code == "InvalidAccessKeyId"
-    payload = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
+    assert (await use(w, "GET", f"{target}&cache-buster=1")).status == 200
+    payload = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
     streamed = await use(w, "GET", target, x_amz_content_sha256=payload)
     assert streamed.code == "InvalidRequest"
 
@@ -140,9 +141,9 @@ async def test_a_signed_header_has_one_value(w: S3World) -> None:
         assert answer.status == 403 or got.headers["x-amz-meta-colour"] == "red"
 
 
-@pytest.mark.parametrize("seconds", [-5, WEEK + 60])
-async def test_its_time_is_bounded(w: S3World, seconds: int) -> None:
-    target = await presign(w, "get_object", seconds)
+async def test_its_time_is_bounded(w: S3World) -> None:
+    assert (await use(w, "GET", await presign(w, "get_object", 52 * WEEK))).code == "NoSuchKey"
+    target = await presign(w, "get_object", -5)
     assert (await use(w, "GET", target)).code == "AccessDenied"
     for text in ("Expires=-", "Expires=x"):
         assert (await use(w, "GET", target.replace("Expires=", text))).code == "AccessDenied"

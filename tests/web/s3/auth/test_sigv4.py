@@ -37,7 +37,7 @@ def find_key(key_id: str) -> AccessKey | None:
 
 
 def verifier() -> Verifier:
-    return Verifier(REGION, find_key)
+    return Verifier(REGION, find_key, strict_region=True)
 
 
 def authorization(
@@ -343,7 +343,7 @@ def test_a_wrong_scope_says_what_is_right() -> None:
         verify(signed_headers(region="garage"))
     assert refused.value.code == "AuthorizationHeaderMalformed"
     assert ("Region", "us-east-1") in refused.value.details
-    for old, new in (("/s3/", "/ec2/"), ("20130524/", "20130523/"), ("/aws4_request", "")):
+    for old, new in (("/s3/", "/ec2/"), ("20130524/", "20130522/"), ("/aws4_request", "")):
         headers = signed_headers()
         headers["Authorization"] = headers["Authorization"].replace(old, new, 1)
         with pytest.raises(S3Error) as refused:
@@ -356,7 +356,6 @@ def test_a_wrong_scope_says_what_is_right() -> None:
     [
         ("", "AccessDenied"),
         ("Basic dXNlcjpwYXNz", "InvalidArgument"),
-        ("AWS AKIA:c2lnbmF0dXJl", "InvalidRequest"),
         ("AWS4-HMAC-SHA256", "AuthorizationHeaderMalformed"),
         ("AWS4-HMAC-SHA256 Credential=a", "AuthorizationHeaderMalformed"),
         ("AWS4-ECDSA-P256-SHA256 Credential=a", "NotImplemented"),

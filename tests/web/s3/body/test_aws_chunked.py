@@ -156,9 +156,20 @@ def test_a_body_cut_anywhere_is_incomplete(
     chunks: list[bytes], form: ChunkedVariant, data: st.DataObject
 ) -> None:
     body = encode(chunks, form, {})
-    cut = data.draw(st.integers(min_value=0, max_value=len(body) - 1))
+    last_chunk_end = body.index(b"\r\n", body.rindex(b"\r\n0") + 2) + 2
+    cut = data.draw(st.integers(min_value=0, max_value=last_chunk_end - 1))
     with pytest.raises(IncompleteBody):
         decode(decoder_for(form, len(b"".join(chunks))), body[:cut])
+
+
+@pytest.mark.parametrize("form", ChunkedVariant)
+@pytest.mark.parametrize("length", [5, None])
+def test_the_last_line_end_and_the_decoded_length_are_optional(form, length):
+    body = encode([b"hello"], form, {})
+    for variant in (body, body[:-2], body + b"\r\n"):
+        decoder = decoder_for(form, length)
+        assert decoder.feed(variant) == b"hello"
+        decoder.finish()
 
 
 @pytest.mark.parametrize("form", ChunkedVariant)

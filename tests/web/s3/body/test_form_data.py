@@ -114,7 +114,6 @@ def test_names_of_files(disposition: str, expected: PartStart) -> None:
         b"--" + BOUNDARY + b"\r\n\r\n\r\nno header\r\n--" + BOUNDARY + b"--",
         b"--" + BOUNDARY + b"\r\nContent-Type: text/plain\r\n\r\nx\r\n--" + BOUNDARY + b"--",
         part("filename=x", b"") + b"--" + BOUNDARY + b"--",
-        part('name="\xff"', b"").replace(b"\xc3\xbf", b"\xff") + b"--" + BOUNDARY + b"--",
         b"--" + BOUNDARY + b"\r\nX: " + b"x" * 9000,
     ],
 )
@@ -184,10 +183,11 @@ async def test_what_comes_behind_the_file(pieces: list[Piece], code: str) -> Non
 def test_boundaries() -> None:
     assert boundary_of('Multipart/Form-Data; charset=x; boundary="a b"') == b"a b"
     assert boundary_of("multipart/form-data; boundary=----x") == b"----x"
+    assert boundary_of("multipart/form-data; boundary=" + "*@" * 40) == b"*@" * 40
     for wrong in (
         "multipart/form-data",
         'multipart/form-data; boundary=""',
-        "multipart/form-data; boundary=" + "b" * 71,
+        "multipart/form-data; boundary=" + "b" * 201,
     ):
         with pytest.raises(S3Error) as refused:
             boundary_of(wrong)

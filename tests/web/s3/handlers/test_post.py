@@ -153,7 +153,8 @@ async def test_who_may_not(w: S3World) -> None:
         ({"x-amz-date": "x"}, "AccessDenied"),
         ({"policy": "x"}, "SignatureDoesNotMatch"),
         ({"policy": None}, "InvalidArgument"),
-        ({"x-amz-date": None}, "InvalidArgument"),
+        ({"x-amz-date": None}, "AccessDenied"),
+        ({"x-amz-credential": None}, "InvalidArgument"),
         ({"key": None}, "InvalidArgument"),
         ({"key": ""}, "InvalidArgument"),
         ({"key": "user/" + "k" * 1024}, "KeyTooLongError"),
@@ -183,7 +184,7 @@ async def test_time_passes(w: S3World) -> None:
         ({"age_s": week - 60}, 204),
         ({"age_s": week + 60}, 403),
         ({"age_s": -1000}, 403),
-        ({"region": "mars"}, 400),
+        ({"region": "mars"}, 204),
     ):
         fields = KEY | signed_fields(w.key, ALLOWED, **options)
         assert (await post(w, fields)).status == expected

@@ -253,14 +253,7 @@ def test_right_digests_are_accepted() -> None:
             ChunkedVariant.UNSIGNED_TRAILER.value,
             "NotImplemented",
         ),
-        ({"x-amz-sdk-checksum-algorithm": "CRC32"}, UNSIGNED_PAYLOAD, "InvalidRequest"),
-        (
-            {"x-amz-sdk-checksum-algorithm": "SHA1", "x-amz-checksum-crc32": CRC32},
-            UNSIGNED_PAYLOAD,
-            "InvalidRequest",
-        ),
         ({"x-amz-trailer": "x-amz-checksum-crc32"}, UNSIGNED_PAYLOAD, "InvalidRequest"),
-        ({}, ChunkedVariant.SIGNED.value, "MissingContentLength"),
         (
             {"x-amz-decoded-content-length": "-1"},
             ChunkedVariant.SIGNED.value,
