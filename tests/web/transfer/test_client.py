@@ -44,6 +44,19 @@ async def w(tmp_path):
             yield w
 
 
+async def test_the_region_is_taken_from_the_location_of_a_bucket(tmp_path):
+    def strict(context):
+        return replace(context, settings=replace(context.settings, strict_region=True))
+
+    async with S3World(tmp_path, wrap=strict) as w:
+        await w.call("PUT", "/bucket")
+        async with S3Client(
+            Endpoint(f"http://{w.host}", w.key.id, w.key.secret), w.clock
+        ) as client:
+            await client.put("bucket", "k", chunks(b"abcd"), 4, {})
+            assert await read(client, "k") == b"abcd"
+
+
 async def chunks(*pieces):
     for piece in pieces:
         if isinstance(piece, Exception):

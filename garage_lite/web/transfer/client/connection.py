@@ -42,6 +42,8 @@ DOCUMENT_STALLS_MAX: Final = 15
 """A document may take this many stall timeouts in all. S3 sends spaces while it joins parts."""
 ROUTES_MAX: Final = 1024
 SKEW_MS_MAX: Final = 15 * 60_000
+_LOCATION: Final = re.compile(rb"<LocationConstraint[^>]*>(?!EU<)([\w.-]{1,64})<")
+"""Matches a region. `EU` is an old name at AWS for which no request can be signed."""
 _EXPECTED_REGION: Final = re.compile(r"expect(?:ing|ed:?) '(?:\d{8}/)?([^'/]+)")
 _VIRTUAL_HOSTS_ONLY: Final = ("SecondLevelDomainForbidden", "PathStyleDomainForbidden")
 
@@ -147,6 +149,10 @@ class Connection:
             body = await self._read(response, XML_BYTES_MAX)
         if len(body) > XML_BYTES_MAX:
             raise errors.ResponseTooLarge(f"{self._host} sent a document that is too large.")
+        # Some servers answer GetBucketLocation for any region, but no other request.
+        if "location" in request.query and (found := _LOCATION.search(body)):
+            route = self._routes.get(request.bucket, self._default)
+            self._remember(request.bucket, route._replace(region=found[1].decode()))
         # CompleteMultipartUpload may fail after the status 200 was sent.
         if b"<Error" in body.lstrip()[:200] and (fields := error_fields(body)):
             raise self._error(response, fields)
