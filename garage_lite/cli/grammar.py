@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.cli.access_grammar import ACCESS
 from garage_lite.cli.domain_grammar import DOMAIN
 from garage_lite.cli.encryption_grammar import ENCRYPTION
+from garage_lite.cli.import_grammar import IMPORTS
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.protection_grammar import PROTECTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
@@ -689,6 +690,7 @@ COMMANDS: Final[Commands] = {
         KEYS,
         TOKENS,
         NOTIFICATIONS,
+        IMPORTS,
         DOMAIN,
         _REPAIRS,
     )

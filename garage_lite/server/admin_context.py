@@ -10,6 +10,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.core.net.lan.port_mapping import PortMapper, Router
 from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
@@ -20,6 +21,8 @@ from garage_lite.node import Node
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.http.server import split_address
+from garage_lite.web.transfer.importing.context import ImportContext
+from garage_lite.web.transfer.importing.loader import ImportLoader
 
 
 def admin_context(node: Node, mesh: Mesh) -> AdminContext:
@@ -62,6 +65,20 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         port_keeper=_port_keeper(node, mesh),
         started_us=node.platform.clock.monotonic_us(),
         config_text=config_text,
+    )
+
+
+def import_loader(node: Node) -> ImportLoader:
+    return ImportLoader(
+        ImportContext(
+            node.storage,
+            node.objects,
+            node.uploads,
+            BucketAccess(node.buckets, node.directory, node.features.require_storable),
+            node.keys,
+            node.platform.files,
+            f"{node.config.metadata_dir}/imports",
+        )
     )
 
 

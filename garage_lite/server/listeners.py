@@ -28,7 +28,7 @@ from garage_lite.core.workers.loop_lag import LoopLag
 from garage_lite.core.workers.registry import Workers
 from garage_lite.logs import batching_handler
 from garage_lite.node import Node
-from garage_lite.server.admin_context import admin_context
+from garage_lite.server.admin_context import admin_context, import_loader
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
@@ -85,7 +85,8 @@ async def open_listeners(
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
     https = HttpsFeature(partial(_start_https, node, console_listeners, opened))
-    admin = replace(admin, https=https, backups=backups)
+    imports = import_loader(node)
+    admin = replace(admin, https=https, backups=backups, imports=imports)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = remote.SourceServer(backups, node.platform.entropy)
@@ -123,6 +124,7 @@ async def open_listeners(
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:
             await https.load()
+        await stop.enter_async_context(imports.running())
         if admin.port_keeper is not None:
             admin.port_keeper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_keeper.stop)

@@ -14,4 +14,5 @@ blocks         the `block` commands
 domain         the `domain` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
+transfer/      commands that copy buckets from and to other S3 servers
 """

@@ -5,6 +5,7 @@ page and the manual.
     operations     table of all Admin API operations
     export         the RPC operations behind `garage-lite export`
     bucket_restore the operations that restore a bucket to an earlier time
+    imports        the operations that import buckets from another server
     fan_out        runs an operation on several nodes
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
-from garage_lite.web.admin import bucket_restore
+from garage_lite.web.admin import bucket_restore, imports
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.handlers import (
     access_keys,
@@ -194,6 +194,11 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "RestoreBucket": _post(bucket_restore.restore_bucket),
     "ListBucketRestores": AdminOperation(bucket_restore.list_restores, query=("bucketId",)),
     "CancelBucketRestore": _post(bucket_restore.cancel_restore),
+    "ListImportSourceBuckets": _post(imports.list_source_buckets),
+    "StartImport": _post(imports.start_import),
+    "ListImports": AdminOperation(imports.list_imports),
+    "GetImport": AdminOperation(imports.get_import, query=("id",)),
+    "CancelImport": _post(imports.cancel_import),
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
     "SetBucketObjectLock": _post(object_lock.set_object_lock),

@@ -175,6 +175,9 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     # see tests/web/https
     without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
     without_door |= {"RenewCertificates"}
+    # see tests/web/transfer/importing
+    without_door |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
+    without_door |= {"CancelImport"}
     # see test_bucket_restore.py
     without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}

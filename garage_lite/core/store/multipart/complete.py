@@ -72,7 +72,7 @@ from garage_lite.core.store.objects.commit import (
     placeholder_timestamp,
     versioning_preconditions,
 )
-from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.requests import Origin, WriteCondition
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.preconditions import (
     Precondition,
@@ -107,6 +107,8 @@ class CompleteRequest:
     size: int | None = None
     """Value of the x-amz-mp-object-size header."""
     guard: WriteCondition | None = None
+    origin: Origin | None = None
+    """If given, its ETag must count the parts correctly."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,6 +322,8 @@ def _plan_completion(request: CompleteRequest, rows: Rows, lists_by_etag: bool) 
         parts=len(entries),
         lists_by_etag=lists_by_etag,
     )
+    if request.origin is not None:
+        version = request.origin.applied_to(version)
     lists = _part_lists(request.bucket.id, version, entries)
     return _CompletionPlan(entries, lists, parts_not_replaced(prefix, keys), version)
 
@@ -369,7 +373,7 @@ def _version(
     ):
         raise BadDigest
     return planned.version._replace(
-        mtime_ms=storage.now_ms(),
+        mtime_ms=storage.now_ms() if request.origin is None else request.origin.mtime_ms,
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),
         attributes=upload.attributes,
     )

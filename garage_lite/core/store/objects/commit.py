@@ -348,7 +348,11 @@ async def commit_version(
         supersedes = SUPERSEDES_BY_VERSIONING[bucket.versioning.value]
         if version.supersedes is not supersedes or version.null is not bool(supersedes):
             version = version._replace(null=bool(supersedes), supersedes=supersedes)
-        if not supersedes and (default := default_retention(bucket)) is not None:
+        if (
+            not supersedes
+            and version.has_data
+            and (default := default_retention(bucket)) is not None
+        ):
             attributes = with_default(version.attributes, default, tables.agreed_time.latest_ms())
             version = version._replace(attributes=attributes)
         required = (*checks, bucket_exists(bucket.id))

@@ -145,6 +145,22 @@ class Body(Protocol):
         ...
 
 
+class Origin(NamedTuple):
+    """What an imported version keeps from another server.
+
+    Versions are ordered by their timestamps and never by `mtime_ms`, so an imported version is the
+    newest of its key whatever time it shows.
+    """
+
+    mtime_ms: int
+    etag: tuple[bytes, int] | None = None
+    """`ObjectVersion.etag` and `parts`, or None for those of the content."""
+
+    def applied_to(self, version: ObjectVersion) -> ObjectVersion:
+        etag, parts = self.etag or (version.etag, version.parts)
+        return version._replace(mtime_ms=self.mtime_ms, etag=etag, parts=parts)
+
+
 class PutRequest(NamedTuple):
     bucket: Bucket
     key: bytes
@@ -161,3 +177,4 @@ class PutRequest(NamedTuple):
     """Whether to encrypt with SSE-S3 even if the bucket does not do so by default."""
     event: EventName = EventName.PUT
     """The name under which notifications report the new version."""
+    origin: Origin | None = None

@@ -85,7 +85,7 @@ class Objects:
         """
         body = request.body
         if request.guard is not None or has_quotas(request.bucket):
-            await self._check_early(request, body.size or 0)
+            await self.check_early(request.bucket, request.key, body.size, request.guard)
         secret = None
         if is_encrypted_write(request.bucket, request.customer_key, request.sse_s3):
             secret = await begin_encryption(self._storage, request.customer_key)
@@ -184,7 +184,7 @@ class Objects:
     ) -> ObjectVersion:
         # `commit_version` would set these two fields, but at the cost of a copy.
         supersedes = SUPERSEDES_BY_VERSIONING[request.bucket.versioning.value]
-        return ObjectVersion(
+        version = ObjectVersion(
             placeholder_timestamp(version_id),
             kind,
             self._storage.now_ms(),
@@ -195,15 +195,18 @@ class Objects:
             meta=ObjectMeta(request.headers, checksum, encryption),
             attributes=request.attributes,
         )
+        return version if request.origin is None else request.origin.applied_to(version)
 
-    async def _check_early(self, request: PutRequest, size: int) -> None:
+    async def check_early(
+        self, bucket: Bucket, key: bytes, size: int | None, guard: WriteCondition | None
+    ) -> None:
         """Check conditions and quotas before the body is read, so that a doomed upload fails early.
 
         The checks are repeated at commit.
         """
-        limited = has_quotas(request.bucket)
-        short = request.body.size is not None and size <= self._inline_bytes
-        prefix = object_prefix(request.bucket.id, request.key)
+        limited = has_quotas(bucket)
+        short = size is not None and size <= self._inline_bytes
+        prefix = object_prefix(bucket.id, key)
         if short:
             # Sending a small body costs less than another round trip.
             rows = await self._tables.versions_if_local(prefix)
@@ -212,19 +215,17 @@ class Objects:
         if rows is None:
             return
         alive = live_versions(decode_versions(rows))
-        check_write(request.guard, alive[0] if alive else None)
+        check_write(guard, alive[0] if alive else None)
         if not limited:
             return
         version = ObjectVersion(
             placeholder_timestamp(VersionId(b"")),
             VersionKind.BLOCKS,
             0,
-            size,
-            supersedes=SUPERSEDES_BY_VERSIONING[request.bucket.versioning.value],
+            size or 0,
+            supersedes=SUPERSEDES_BY_VERSIONING[bucket.versioning.value],
         )
-        check_quota(
-            request.bucket, await read_counters(self._tables, request.bucket.id), alive, version
-        )
+        check_quota(bucket, await read_counters(self._tables, bucket.id), alive, version)
 
     async def _first_chunks(self, body: Body) -> tuple[list[bytes], bool]:
         """Read the body up to the inline limit. Return the chunks and whether the body ended."""

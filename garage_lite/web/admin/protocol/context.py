@@ -28,6 +28,7 @@ from garage_lite.core.workers.bucket_restore import BucketRestores
 from garage_lite.core.workers.registry import Workers
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.https.feature import HttpsFeature
+from garage_lite.web.transfer.importing.loader import ImportLoader
 
 
 class DiskSpace(NamedTuple):
@@ -133,6 +134,8 @@ class AdminContext(StoreContext):
     https: HttpsFeature | None = None
     """The domain and its certificates. None if the node does not run as a process."""
     backups: Backups | None = None
+    """None if the node does not run as a process."""
+    imports: ImportLoader | None = None
     """None if the node does not run as a process."""
 
     @property

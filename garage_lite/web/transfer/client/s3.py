@@ -140,12 +140,13 @@ class S3Client:
                 count //= 4
 
     async def list_objects(
-        self, bucket: str, prefix: str = "", start_after: str = ""
+        self, bucket: str, prefix: str = "", start_after: str = "", *, any_order: bool = False
     ) -> AsyncIterator[list[Listed]]:
         """Yield non-empty pages of the keys after `start_after`, in UTF-8 byte order, each once.
 
         Entries that the server repeats from the previous page are dropped. Raises BadListing if
-        the listing loops or is out of order, so a listing that ends has skipped nothing.
+        the listing loops or is out of order, so a listing that ends has skipped nothing. With
+        `any_order`, the keys come in the server's order, whatever that is.
         """
         last, token = start_after, ""
         previous: set[str] = set()
@@ -153,10 +154,15 @@ class S3Client:
         while True:
             page = await self._objects_page(bucket, prefix, last, token)
             with self._parsing():
-                entries = sorted(documents.listed(page), key=lambda each: _order(each.key))
+                entries = documents.listed(page)
+            if not any_order:
+                entries.sort(key=lambda each: _order(each.key))
             fresh = []
             for entry in entries:
-                if _order(entry.key) > _order(last):
+                if any_order:
+                    fresh += [] if entry.key in previous else [entry]
+                    last = entry.key
+                elif _order(entry.key) > _order(last):
                     fresh.append(entry)
                     last = entry.key
                 elif not (
@@ -275,7 +281,9 @@ class S3Client:
             reply = await self._connection.fetch(Request("GET", bucket, query={name: ""}))
         except errors.BucketMissing:
             raise
-        except errors.Missing:
+        except (errors.Missing, errors.NotS3) as error:
+            if error.status != 404:  # Garage's 404 for a setting has no error document.
+                raise
             return None
         if b"<ListBucketResult" in reply.body[:200]:
             raise errors.Unsupported(f"{self.endpoint.host} does not support the setting {name}.")

@@ -26,7 +26,8 @@ class TransferError(Exception):
 
 
 class TemporaryError(TransferError):
-    pass
+    is_retried = False
+    """Set once the retries are used up, so that an enclosing step does not multiply them."""
 
 
 class ObjectChanged(TemporaryError):

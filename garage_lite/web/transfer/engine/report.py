@@ -8,7 +8,7 @@ from typing import Any, Final
 
 FAILURES_MAX: Final = 100
 NOTES_MAX: Final = 100
-_TEXT_CHARS_MAX: Final = 500
+_TEXT_CHARS_MAX: Final = 1024
 _OBJECT_COST_BYTES: Final = 64 * 1024
 """For the estimate, the requests for one object take as long as this many bytes."""
 _WINDOW_SAMPLES: Final = 60
@@ -81,16 +81,16 @@ class Report:
 
     def add_failure(self, bucket: str, key: str, message: str) -> None:
         if len(self.failures) < FAILURES_MAX:
-            self.failures.append(Finding(bucket, key, message[:_TEXT_CHARS_MAX]))
+            self.failures.append(Finding(bucket, _text(key), _text(message)))
 
     def add_note(self, bucket: str, key: str, message: str) -> None:
-        message = message[:_TEXT_CHARS_MAX]
+        message = _text(message)
         for note in self.notes:
             if (note.bucket, note.message) == (bucket, message):
                 note.count += 1
                 return
         if len(self.notes) < NOTES_MAX:
-            self.notes.append(Finding(bucket, key, message))
+            self.notes.append(Finding(bucket, _text(key), message))
 
     def start_over(self, bucket: str) -> None:
         """Forget what another pass over the bucket will find again. What was copied stays."""
@@ -125,6 +125,11 @@ class Report:
             [Finding(**each) for each in data["notes"]],
             data["transferred_bytes"],
         )
+
+
+def _text(text: str) -> str:
+    """Shorten a source's text, and replace what is not Unicode."""
+    return text[:_TEXT_CHARS_MAX].encode(errors="replace").decode()
 
 
 class Estimate:

@@ -35,7 +35,8 @@ class Retrier:
             except TemporaryError as error:
                 self._report.retrying = str(error)
                 pause = next(pauses, None)
-                if pause is None:
+                if pause is None or error.is_retried:
+                    error.is_retried = True
                     raise
             else:
                 self._report.retrying = None

@@ -211,7 +211,8 @@ class _Run:
                 size = None
                 if not (found and self._destination.is_up_to_date(wanted, found)):
                     size = await self._destination.store(self._source, wanted, found, transfer)
-            except ObjectChanged:
+            except ObjectChanged as error:
+                cause = str(error)
                 wanted, found = await self._retry(lambda: self._source.lookup(key)), None
                 if not wanted:
                     raise ObjectGone from None
@@ -222,7 +223,7 @@ class _Run:
                 self._counts.copied += 1
                 self._counts.copied_bytes += size
             return
-        raise ObjectError("The object kept changing while it was being copied.")
+        raise ObjectError(f"The object kept changing while it was being copied. {cause}")
 
     async def _delete(self, key: str) -> None:
         # A listing in another order only seems to lack the key.

@@ -1,0 +1,236 @@
+"""`import` and `import-status`, which follow a job that runs on the node."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.run import with_node
+from garage_lite.cli.shell.tables import Row, age, format_time, print_table
+from garage_lite.cli.shell.terminal import is_terminal, printable
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.units import format_size
+
+_POLL_SECONDS_MAX: Final = 0.5
+_LOG_SECONDS: Final = 5.0
+"""The interval of progress lines if stderr is no terminal."""
+_CERTIFICATE_BYTES_MAX: Final = 64 * 1024
+_FOLLOW: Final = "garage-lite import-status"
+
+Job = dict[str, Any]
+
+
+def start(context: Context) -> None:
+    """The prompts come before the event loop starts, so that Ctrl-C interrupts them."""
+    values = context.values
+    request = {
+        "url": values["url"],
+        "caCertificate": _certificate(values["ca_cert"]),
+        "accessKeyId": _credential(context, "SOURCE_ACCESS_KEY_ID", "access key ID", shown=True),
+        "secretAccessKey": _credential(context, "SOURCE_SECRET_ACCESS_KEY", "secret access key"),
+        "region": values["region"],
+        "buckets": list(values["bucket"] or ()),
+        "versions": values["versions"],
+        "overwrite": values["overwrite"],
+        "ignoreEtags": values["ignore_etags"],
+        "recheck": values["recheck"],
+    }
+    if values["garage_admin"]:
+        request["garageAdminUrl"] = values["garage_admin"]
+        request["garageAdminToken"] = _credential(context, "SOURCE_ADMIN_TOKEN", "admin token")
+    asyncio.run(with_node(partial(_start, request), context))
+
+
+async def _start(request: dict[str, Any], context: Context, api: Api) -> None:
+    try:
+        job = await api.call("StartImport", request, named=False)
+    except CommandFailed as error:
+        cause = str(error).removeprefix("InvalidRequest (400): ")
+        raise CommandFailed(f"The import was not started. {cause}") from error
+    _print_header(job)
+    if context.values["detach"]:
+        print(f"\nThe node runs the import. To follow it, run: {_FOLLOW}")
+    else:
+        _check_outcome(await _follow(api, job))
+
+
+async def status(context: Context, api: Api) -> None:
+    values = context.values
+    if values["list"] and (values["cancel"] or values["id"]):
+        raise CommandFailed("--list takes neither an id nor --cancel.")
+    jobs: list[Job] = await api.call("ListImports")
+    if values["list"]:
+        rows = [
+            (job["id"], format_time(job["startedAt"]), job["url"], _state(job), _progress(job))
+            for job in jobs
+        ]
+        print_table([("ID", "Started", "Source", "State", "Progress"), *rows])
+        return
+    jobs = [job for job in jobs if job["id"].startswith(values["id"] or "")]
+    if not jobs:
+        raise CommandFailed(f"This node has no {'such ' if values['id'] else ''}import.")
+    if values["id"] and jobs[1:]:
+        raise CommandFailed("Several imports have an id with that prefix.")
+    if values["cancel"] and jobs[0]["state"] != "running":
+        raise CommandFailed("That import is not running.")
+    job = await api.call("CancelImport" if values["cancel"] else "GetImport", {"id": jobs[0]["id"]})
+    _print_header(job)
+    job = await _follow(api, job)
+    if job["state"] == "canceled" and values["cancel"]:
+        print("\nThe import was canceled. What it has copied stays.")
+    else:
+        _check_outcome(job)
+
+
+def _credential(context: Context, variable: str, what: str, *, shown: bool = False) -> str:
+    if value := context.environ.get(variable):
+        return value
+    if not sys.stdin.isatty():
+        raise CommandFailed(f"Set {variable} to the source's {what}.")
+    try:
+        return (input if shown else getpass.getpass)(f"The source's {what}: ")
+    except EOFError:
+        raise CommandFailed(f"No {what} was given.") from None
+
+
+def _certificate(path: str | None) -> str | None:
+    if path is None:
+        return None
+    try:
+        with Path(path).open("rb") as file:
+            content = file.read(_CERTIFICATE_BYTES_MAX + 1)
+    except OSError as error:
+        raise CommandFailed(f"--ca-cert: cannot read {path}: {error.strerror}") from error
+    if len(content) > _CERTIFICATE_BYTES_MAX or b"-----BEGIN CERTIFICATE" not in content:
+        raise CommandFailed(f"--ca-cert: {path} is not a PEM certificate of at most 64 KiB.")
+    return content.decode("ascii", "ignore")
+
+
+def _print_header(job: Job) -> None:
+    print("==== IMPORT ====")
+    print_table(
+        [
+            ("ID:", job["id"]),
+            ("Source:", job["url"]),
+            ("Buckets:", str(len(job["buckets"]))),
+            ("Started:", format_time(job["startedAt"])),
+        ]
+    )
+    sys.stdout.flush()
+
+
+async def _follow(api: Api, job: Job) -> Job:
+    """Show an import's progress until it ends. Print its report and return its final state."""
+    line, pause, unlogged = ProgressLine(), 0.02, 0.0
+    try:
+        while job["state"] == "running":
+            text = _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else "")
+            line.show(printable(text))
+            if unlogged >= _LOG_SECONDS and not is_terminal(sys.stderr):
+                print(printable(text), file=sys.stderr, flush=True)
+                unlogged = 0
+            await asyncio.sleep(pause)
+            unlogged += pause
+            pause = min(1.2 * pause, _POLL_SECONDS_MAX)
+            job = next((one for one in await api.call("ListImports") if one["id"] == job["id"]), {})
+            if not job:
+                raise CommandFailed("The node no longer knows this import.")
+        job = await api.call("GetImport", {"id": job["id"]})
+    except asyncio.CancelledError:
+        line.clear()
+        print(f"\nThe node continues. To stop it, run: {_FOLLOW} --cancel", file=sys.stderr)
+        raise
+    except (GarageLiteError, CommandFailed) as error:
+        raise CommandFailed(
+            f"The import cannot be followed: {str(error).rstrip('.')}. A node that restarts resumes"
+            f" it. To see its state, run: {_FOLLOW}"
+        ) from error
+    finally:
+        line.clear()
+    _print_report(job)
+    return job
+
+
+def _state(job: Job) -> str:
+    state: str = job["state"]
+    return "incomplete" if state == "finished" and not job["complete"] else state
+
+
+def _progress(job: Job) -> str:
+    counts = job["counts"]
+    parts = [f"{counts['done']} objects", format_size(counts["doneBytes"])]
+    if counts["total"] is not None:
+        parts[0] = f"{counts['done']} of {counts['total']} objects"
+        parts[1] += f" of {format_size(counts['totalBytes'])}"
+    if missed := counts["failed"] + counts["conflicts"]:
+        parts.append(f"{missed} not copied")
+    if job["bytesPerSecond"] is not None:
+        parts.append(f"{format_size(job['bytesPerSecond'])}/s")
+    if job["secondsLeft"]:
+        parts.append(f"about {age(job['secondsLeft'], ' left')}")
+    return ", ".join(parts)
+
+
+def _print_report(job: Job) -> None:
+    rows: list[Row] = [("Bucket", "State", "Copied", "Size", "Unchanged", "Conflicts", "Failed")]
+    for bucket in job["buckets"]:
+        counts = bucket["counts"]
+        state = "not started" if bucket["state"] == "waiting" else bucket["state"]
+        others = (str(counts[name]) for name in ("unchanged", "conflicts", "failed"))
+        size = format_size(counts["copiedBytes"])
+        rows.append((bucket["name"], state, str(counts["copied"]), size, *others))
+    print()
+    print_table(rows)
+    settings = [
+        f"{bucket['name']}: {note['message']}"
+        for bucket in job["buckets"]
+        for note in bucket["settings"]
+    ]
+    _print_section("SETTINGS", settings + [note["message"] for note in job["keys"]])
+    notes = [
+        f"{note['bucket']}/{note['key']}"
+        + (f" and {note['count'] - 1} more" if note["count"] > 1 else "")
+        + f": {note['message']}"
+        for note in job["notes"]
+    ]
+    counts = job["counts"]
+    if counts["gone"]:
+        notes.append(f"{counts['gone']} object(s) were deleted at the source during the import.")
+    _print_section("NOTES", notes)
+    missed = [f"{each['name']}: {each['error']}" for each in job["buckets"] if each["error"]]
+    missed += [f"{each['bucket']}/{each['key']}: {each['message']}" for each in job["failures"]]
+    if more := counts["failed"] + counts["conflicts"] - len(job["failures"]):
+        missed.append(f"... and {more} more")
+    _print_section("NOT COPIED", missed)
+
+
+def _print_section(title: str, lines: list[str]) -> None:
+    if lines:
+        print(f"\n==== {title} ====")
+        print("\n".join(map(printable, lines)))
+
+
+def _check_outcome(job: Job) -> None:
+    """Raise CommandFailed if anything was not copied."""
+    counts = job["counts"]
+    if job["complete"]:
+        copied = f"{counts['copied']} object(s) copied ({format_size(counts['copiedBytes'])})"
+        print(f"\nThe import is complete: {copied}, {counts['unchanged']} unchanged.")
+        return
+    if job["state"] == "finished":
+        cause = f"{counts['failed'] + counts['conflicts']} object(s) were not copied."
+        if job["failures"]:
+            first = job["failures"][0]
+            cause += f" The first is {printable(first['bucket'] + '/' + first['key'])}:"
+            cause += f" {first['message']}"
+    else:
+        cause = job["error"] or "It was canceled."
+    raise CommandFailed(
+        f"The import is incomplete. {cause}\nRun the same import again to copy what is missing."
+    )

@@ -1,0 +1,14 @@
+"""Imports buckets from another S3 server into this cluster.
+
+content      reads an object, resuming after a broken connection, and checks it against its ETag
+context      the parts of a node that imports use
+destination  a bucket of this cluster as the destination of the engine
+job          runs one import, bucket by bucket
+loader       loads the service on first use
+plan         decides which versions of a key to copy
+probe        checks the source before an import starts
+record       the settings and the saved state of an import
+service      starts, lists, cancels and resumes this node's imports
+source       a bucket of another server as the source of the engine
+writer       stores one version with the source's time, ETag and parts
+"""

@@ -1,0 +1,26 @@
+"""The parts of a node that imports use."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from garage_lite.core.ports import Files
+from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.access_keys import AccessKeys
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.writer import Storage
+
+CREDENTIALS: Final = "credentials"
+"""The name of the job file with the source's credentials. It exists while an import runs."""
+
+
+class ImportContext(NamedTuple):
+    storage: Storage
+    objects: Objects
+    uploads: Uploads
+    access: BucketAccess
+    keys: AccessKeys
+    files: Files
+    directory: str
+    """Where the jobs are saved."""
