@@ -45,7 +45,6 @@ async def test_uploads_with_harmless_headers_are_stored(w):
     for number, headers in enumerate(
         [
             {f"x-amz-{name}": "" for name in empty.split()},
-            {"content-md5": ""},
             {"if-match": ""},
             {"x-amz-acl": "Private,private"},
             {"x-amz-server-side-encryption-bucket-key-enabled": "true"},
@@ -66,7 +65,7 @@ async def test_an_upload_without_a_length_is_empty(w):
 
 
 async def test_empty_headers_that_could_lose_data_or_secrecy_are_refused(w):
-    for name in (SOURCE, "x-amz-server-side-encryption-customer-key"):
+    for name in (SOURCE, "content-md5", "x-amz-server-side-encryption-customer-key"):
         assert (await w.call("PUT", "/bucket/source", body=b"", headers={name: ""})).status == 400
     assert await content(w, "source") == b"0123456789"
 

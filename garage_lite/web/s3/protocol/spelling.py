@@ -17,9 +17,9 @@ from garage_lite.core.model.objects import (
 from garage_lite.web.s3.protocol.headers import CANNED_ACLS, STORED
 
 _METADATA: Final = "x-amz-meta-"
-_OPTIONAL: Final = frozenset(["content-md5", "if-match", "if-none-match", "if-range", "range"])
+_OPTIONAL: Final = frozenset(["if-match", "if-none-match", "if-range", "range"])
 """Standard headers that mean nothing when they are empty, like most x-amz-* headers."""
-_SINGLE_VALUED: Final = (STORED | _OPTIONAL) - {"content-encoding"}
+_SINGLE_VALUED: Final = (STORED | _OPTIONAL | {"content-md5"}) - {"content-encoding"}
 
 
 def _folded(value: str) -> str:

@@ -90,7 +90,7 @@ async def test_a_bad_default_changes_nothing(w):
     for default, code in {
         "<Mode>GOVERNANCE</Mode><Days>0</Days>": "InvalidRetentionPeriod",
         "<Mode>GOVERNANCE</Mode><Years>101</Years>": "InvalidRetentionPeriod",
-        "<Mode>other</Mode><Days>1</Days>": "MalformedXML",
+        "<Mode>governance</Mode><Days>1</Days>": "MalformedXML",
         "<Mode>GOVERNANCE</Mode>": "MalformedXML",
         f"{DAILY}<Years>1</Years>": "MalformedXML",
         "<a>" * 2000 + "</a>" * 2000: "MalformedXML",

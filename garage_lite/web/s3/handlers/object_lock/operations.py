@@ -23,6 +23,7 @@ from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
     number,
+    read_body,
     read_document,
     text,
     tree_xml,
@@ -30,7 +31,7 @@ from garage_lite.web.s3.protocol.config_xml import (
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.xml import Element
 
 XML_BYTES_MAX: Final = 16 * 1024
@@ -78,7 +79,7 @@ def parse_default_retention(rule: Element) -> DefaultRetention:
 
 
 def _mode(element: Element) -> LockMode:
-    mode = (text(element, "Mode") or "").upper()
+    mode = text(element, "Mode")
     if mode not in LockMode.__members__:
         raise malformed_xml()
     return LockMode(mode)
@@ -122,9 +123,9 @@ async def get_legal_hold(context: S3Context, request: S3Request) -> HttpResponse
 
 async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse:
     require_lock(request.bucket)
-    root = await read_document(request, "LegalHold", XML_BYTES_MAX)
+    root = parse_body(await read_body(request, XML_BYTES_MAX), "LegalHold", "ObjectLockLegalHold")
     check_children(root, ("Status",))
-    is_on = HOLD_STATES.get((text(root, "Status") or "").upper())
+    is_on = HOLD_STATES.get(text(root, "Status") or "")
     if is_on is None:
         raise malformed_xml()
     with _version_id(request) as version_id:
