@@ -61,7 +61,7 @@ REQUIREMENTS: Final = {
         }
     ),
     "power-cuts": Requirements({"mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}),
-    "browser": Requirements(_BROWSER, node_modules=True),
+    "browser": Requirements({**_BROWSER, "lego": "lego", "pebble": "pebble"}, node_modules=True),
     "applications": Requirements(
         {
             "docker-registry": "docker-registry",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import platform
 import socket
+from collections.abc import Callable
 
 from garage_lite import FEATURES, __version__
 from garage_lite.core.disk.fs.atomic import read_whole
@@ -114,13 +115,18 @@ def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
     bound = mesh.bound
     if not isinstance(bound, TcpAddress):
         return None
+    return PortMapper(router_finder(node), lambda: bound.port)
+
+
+def router_finder(node: Node) -> Callable[[], Router | None]:
+    """Return a function that returns the network's current router, if there is one."""
     nonce = node.platform.entropy.token(NONCE_BYTES)
 
     def router() -> Router | None:
         host = gateway(node.platform.files)
         return None if host is None else Router(host, nonce)
 
-    return PortMapper(router, lambda: bound.port)
+    return router
 
 
 def _access(node: Node) -> TokenAuthorizer:

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from aiohttp import web
 
@@ -19,6 +19,7 @@ from garage_lite.core.errors import CannotListen
 from garage_lite.node import Node
 from garage_lite.privileged.protocol import SOCKET, WEB_PORTS, Refused
 from garage_lite.privileged.web_ports import request_bound_socket
+from garage_lite.server.admin_context import router_finder
 from garage_lite.system import environment
 from garage_lite.systemd import INHERITED_PREFIX
 from garage_lite.web.admin.service import STOP_SECONDS, HttpPort, bounded_server, open_port
@@ -29,6 +30,8 @@ from garage_lite.web.http.middleware import Service
 from garage_lite.web.http.server import HttpListener, HttpServer, listen, split_address
 from garage_lite.web.http.tls import Certificate, CertificatesByName, requested_name
 from garage_lite.web.https.feature import DIRECTORY_NAME
+from garage_lite.web.https.forwarding import WebPortForwarding
+from garage_lite.web.https.probe import CHALLENGE_PATH, HTTP_PORT, PortProbe
 from garage_lite.web.https.router import HostRouter, PublicHosts, host_of
 from garage_lite.web.https.service import HttpsService
 from garage_lite.web.s3.protocol.context import S3Context
@@ -38,7 +41,6 @@ from garage_lite.web.site.service import SiteContext, SiteService
 log = logging.getLogger("garage_lite.web.https")
 
 T = TypeVar("T")
-CHALLENGE_PATH: Final = "/.well-known/acme-challenge/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,10 @@ class PublicPorts:
         self.public_port = self._config.public_port
         self.https_error: str | None = None
         self.http_error: str | None = None
+        self.probe = PortProbe(node.platform.entropy)
+        own = (self._config.http_bind_addr.port, self._config.bind_addr.port)
+        mapped = own if own == (HTTP_PORT, self.public_port) else ()
+        self.forwarding = WebPortForwarding(router_finder(node), mapped)
         self._hosts = PublicHosts("", node.directory)
         self._router: HostRouter | None = None
         self._https: HttpListener | None = None
@@ -109,6 +115,9 @@ class PublicPorts:
             return not_found() if response is None else response
 
         self._consoles.public_response = respond
+        self.forwarding.start(
+            lambda: service.settings is not None and service.settings.router_ports
+        )
         if self._https is None:
             self._https, self.https_error = await self._try_port(
                 "bind_addr", self.https_error, lambda at: self._open_https(service, at)
@@ -123,6 +132,7 @@ class PublicPorts:
         https, console, http = self._https, self._console_server, self._http
         self._https = self._console_server = self._http = self._router = None
         self.https_error = self.http_error = None
+        await self.forwarding.stop()
         if https is not None:
             await https.stop(drain_seconds)
         if console is not None:
@@ -178,6 +188,7 @@ class PublicPorts:
             return await app.serve(self._consoles.console, request)
 
         def certificate(name: str | None) -> Certificate | None:
+            self.probe.received(name or "")
             return service.store.for_host(name or self._hosts.domain)
 
         def server_for(transport: asyncio.BaseTransport) -> BoundedServer:
@@ -200,12 +211,13 @@ class PublicPorts:
         """Answer a challenge or redirect a public name. Return None for other requests."""
         if request.path.startswith(CHALLENGE_PATH):
             token = request.path.removeprefix(CHALLENGE_PATH)
+            self.probe.received(token)
             proof = await asyncio.to_thread(service.lego.challenge_response, token)
             if proof is not None:
                 return web.Response(body=proof, content_type="text/plain")
             return not_found()
         host = host_of(request.headers.get("Host", ""))
-        if not self._hosts.is_public(host):
+        if service.settings is None or not self._hosts.is_public(host):
             return None
         url = service.url(host)
         if url is None:

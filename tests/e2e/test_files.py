@@ -245,7 +245,7 @@ def test_sharing(page: Page, node: ConsoleNode, client: Client) -> None:
     link = page.get_by_role("dialog").locator("code").inner_text()
     assert link.startswith(f"http://garage.local:{node.s3_port}/shared/letter.txt?")
     assert "X-Amz-Expires=604800" in link
-    expect(page.get_by_text("elsewhere nobody finds garage.local")).to_be_visible()
+    expect(page.get_by_text("others can’t reach garage.local")).to_be_visible()
     picture(page, "share")
 
 

@@ -41,6 +41,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     rows += _unfinished(bucket)
     rows += [("",), ("Website access:", format_bool(bucket["websiteAccess"]))]
     rows += _website(bucket.get("websiteConfig") or {})
+    rows += [("  address:", url) for url in bucket.get("websiteUrls", [])]
     rows += _quotas(bucket["quotas"])
     if bucket.get("encryption"):
         rows += [("",), ("Default encryption:", f"SSE-S3 ({bucket['encryption']})")]

@@ -35,6 +35,7 @@ from garage_lite.web.admin.handlers import (
 )
 from garage_lite.web.admin.handlers.access import settings as access
 from garage_lite.web.admin.handlers.encryption import defaults as encryption
+from garage_lite.web.admin.handlers.https import addresses, check
 from garage_lite.web.admin.handlers.https import settings as https
 from garage_lite.web.admin.handlers.protection import object_lock, presets
 from garage_lite.web.admin.health import (
@@ -153,6 +154,10 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetHttpsSettings": _post(https.set_settings),
     "DeleteHttpsSettings": _post(https.delete_settings, body=BodyForm.NONE),
     "RenewCertificates": _post(https.renew),
+    "CheckDomain": _post(check.check_domain),
+    "SetRouterWebPorts": _post(check.set_router_web_ports),
+    "GetPublicAddresses": AdminOperation(addresses.get_addresses),
+    "SetPublicEndpoint": _post(addresses.set_endpoint),
     "GetClusterLayout": AdminOperation(layout.get_layout, query=("details",)),
     "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),

@@ -207,7 +207,12 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
     route = None
     if not is_api and not path.startswith("/static/"):
         route, ctx.path_params = ROUTES.find(request.method, path)
-    refusal = console.origin_check.rejection(info, form=route is not None and route.form)
+    https = console.node.admin.https if request.secure and console.node is not None else None
+    refusal = console.origin_check.rejection(
+        info,
+        form=route is not None and route.form,
+        domain_url=None if https is None else https.console_url(),
+    )
     if refusal is not None:
         return _rejection_response(refusal, ctx)
     if path.startswith("/static/"):

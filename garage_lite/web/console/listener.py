@@ -54,7 +54,7 @@ class ConsoleListeners:
         """Answers the domain's requests on `http_port`, and returns None for others."""
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
-        if self.has_public_port:
+        if self.has_public_port or self.public_response is not None:
             own = request.get_extra_info("sockname")
             if own is None:  # the client has gone
                 return not_found()
@@ -63,7 +63,8 @@ class ConsoleListeners:
                 if respond is not None and (response := await respond(request)) is not None:
                     return response
                 router = await asyncio.to_thread(gateway, self._files)
-                if not is_home_client(request.remote, request.headers, own[0], router):
+                is_home = is_home_client(request.remote, request.headers, own[0], router)
+                if self.has_public_port and not is_home:
                     return not_found()
         return await serve(self.console, request)
 

@@ -7,6 +7,10 @@ Only `feature` is imported by a node that has no domain.
     providers     the DNS providers for DNS-01, and the variables that each accepts
     names         which host name serves what, and which certificates are needed
     schedule      when to renew, to retry and to alert
+    check         gathers what the check of a domain needs
+    probe         resolves a domain and tests whether its ports lead here
+    diagnosis     decides what is missing
+    forwarding    asks the router to forward the ports
     lego          runs the ACME client
     certificates  the stored certificates
     router        passes a request on the HTTPS port to S3 or to a website

@@ -18,7 +18,17 @@ from garage_lite.web.https.settings import DNS_01, HttpsSettings, is_domain
 
 CERTIFICATES_MAX: Final = 50
 """Bounds the memory, and the orders that a key can cause by creating website buckets."""
-_PRIVATE_SUFFIXES: Final = (".local", ".localhost", ".lan", ".home", ".internal", ".arpa")
+_PRIVATE_SUFFIXES: Final = (
+    ".local",
+    ".localhost",
+    ".lan",
+    ".home",
+    ".internal",
+    ".arpa",
+    ".localdomain",
+    ".fritz.box",
+    ".ts.net",
+)
 
 
 def console_host(domain: str) -> str:

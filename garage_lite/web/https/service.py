@@ -23,7 +23,9 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.web.http.tls import is_certificate_bundle
 from garage_lite.web.https import names
 from garage_lite.web.https.certificates import CertificateStore
+from garage_lite.web.https.forwarding import WebPortForwarding
 from garage_lite.web.https.lego import Issued, Lego, OrderFailed, remove_tree
+from garage_lite.web.https.probe import PortProbe
 from garage_lite.web.https.schedule import CertificateRecord
 from garage_lite.web.https.settings import DNS_01, HTTP_01, HttpsSettings, validated
 
@@ -44,6 +46,8 @@ class Ports(Protocol):
     public_port: int
     https_error: str | None
     http_error: str | None
+    probe: PortProbe
+    forwarding: WebPortForwarding
 
     @property
     def is_open(self) -> bool:
@@ -87,6 +91,7 @@ class HttpsService:
         self._task: asyncio.Task[None] | None = None
         self._ordering: str | None = None
         self._is_stopped = False
+        self._checks = 0
 
     async def start(self) -> None:
         """Resume with the saved settings. Failures are reported by `errors`."""
@@ -127,6 +132,28 @@ class HttpsService:
                     async with self._writing:
                         await self._ports.open(self)
 
+    @property
+    def ports(self) -> Ports:
+        return self._ports
+
+    @contextlib.asynccontextmanager
+    async def listening(self) -> AsyncIterator[None]:
+        """Keep the ports open during the block, even if no domain is set."""
+        self._checks += 1
+        try:
+            await asyncio.shield(self._open_or_close_ports())
+            yield
+        finally:
+            self._checks -= 1
+            await asyncio.shield(self._open_or_close_ports())
+
+    async def _open_or_close_ports(self) -> None:
+        async with self._lock, self._writing:
+            if self._checks and not self._is_stopped:
+                await self._ports.open(self)
+            elif self.settings is None:
+                await self._ports.close(0)
+
     # --- changes
 
     async def change(self, edit: Callable[[HttpsSettings], HttpsSettings]) -> None:
@@ -163,6 +190,7 @@ class HttpsService:
             await asyncio.to_thread(delete)
             self.settings = self._load_error = None
             await self._ports.close(0)
+            await self._ports.forwarding.close()
             await self.store.clear()
             await asyncio.to_thread(remove_tree, self._directory / "lego")
 

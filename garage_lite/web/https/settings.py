@@ -41,6 +41,8 @@ class HttpsSettings:
     """The `address:port` that lego asks instead of the system's resolver."""
     dns_propagation_check: bool = True
     public_console: bool = False
+    router_ports: bool = False
+    """Whether the node asks the router to forward the web ports."""
     directory_url: str = LETS_ENCRYPT
     ca_certificate: str = ""
     """The root certificate of the ACME server's own TLS, as PEM, if the system lacks it."""
@@ -84,8 +86,7 @@ def parse_domain(text: str) -> str:
     name = re.sub(r"^https?://", "", text.strip().lower()).removesuffix("/").removesuffix(".")
     if name.startswith("*."):
         raise BadRequest(f"Enter the domain without `*.`. The challenge {DNS_01} adds a wildcard.")
-    if not name.isascii():
-        name = _punycode(name)
+    name = ascii_name(name)
     if _is_address(name):
         raise BadRequest(f"{_quoted(text)} is an IP address. Enter a domain, such as example.org.")
     if not is_domain(name):
@@ -100,8 +101,11 @@ def parse_domain(text: str) -> str:
     return name
 
 
-def _punycode(name: str) -> str:
-    """Encode an international name. Python's codec would silently turn some letters into others."""
+def ascii_name(name: str) -> str:
+    """Encode an international name. Raises BadRequest where Python's codec would silently turn some
+    letters into others."""
+    if name.isascii():
+        return name
     try:
         encoded = name.encode("idna")
         if encoded.decode("idna") == name:

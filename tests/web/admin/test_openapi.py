@@ -174,7 +174,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
     # see tests/web/https
     without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
-    without_door |= {"RenewCertificates"}
+    without_door |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}
     # see tests/web/transfer/importing
     without_door |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
     without_door |= {"CancelImport"}
@@ -199,6 +199,8 @@ async def _cluster(answers: Answers) -> None:
     await answers.here("GetNodeHealth")
     await answers.do("GetClusterLayout", {"details": True})
     await answers.do("ListRecoveryKits")
+    await answers.do("GetPublicAddresses")
+    await answers.do("SetPublicEndpoint", {"url": "s3.example.org"})
     rotated = await answers.do("RotateClusterKey")
     await answers.do("MarkClusterKeysSaved", {"ids": [rotated["keys"][0]["id"]]})
     key_file = await asyncio.to_thread(Path(rotated["file"]).read_text)

@@ -81,7 +81,7 @@ def test_some_space_is_left_for_the_system() -> None:
 
 @pytest.mark.parametrize("bucket", ["files", PURPOSES["mastodon"], "region-garage"])
 def test_snippets_hold_this_node_and_nothing_of_the_examples(bucket: str) -> None:
-    access = BucketAccess("box.local", 4000, "home", bucket, "GKmine", "my-secret")
+    access = BucketAccess("http://box.local:4000", "home", bucket, "GKmine", "my-secret")
     found = {each.name: each.text for each in snippets(access)}
     assert set(found) == {
         "aws", "rclone", "restic", "nextcloud", "mastodon", "synapse", "peertube", "cyberduck",
@@ -92,3 +92,18 @@ def test_snippets_hold_this_node_and_nothing_of_the_examples(bucket: str) -> Non
         assert EXAMPLE_SECRET not in text and EXAMPLE_HOST not in text and "3900" not in text
         assert "region" not in text or "home" in text or name == "cyberduck", name
         assert bucket in text or name == "rclone", name
+
+
+def test_snippets_use_https_and_the_website_of_a_public_domain() -> None:
+    site = "https://media.s3900.example"
+    access = BucketAccess("https://s3900.example", "garage", "media", "GKmine", "my-secret", site)
+    found = {each.name: each.text for each in snippets(access)}
+    assert not [name for name, text in found.items() if "http://" in text or "example.org" in text]
+    assert "endpoint = https://s3900.example\n" in found["rclone"]
+    assert "=s3:https://s3900.example/media/laptop\n" in found["restic"]
+    for line in ("'hostname' => 's3900.example',", "'port' => 443,", "'use_ssl' => true,"):
+        assert line in found["nextcloud"]
+    for line in ("PROTOCOL=https", "HOSTNAME=s3900.example", "ALIAS_HOST=media.s3900.example"):
+        assert f"S3_{line}\n" in found["mastodon"]
+    assert f"base_url: '{site}'" in found["peertube"]
+    assert "Port: 443\n" in found["cyberduck"]

@@ -89,6 +89,19 @@ class Router:
         finally:
             transport.close()
 
+    async def external_address(self) -> str:
+        """Ask for the external address by NAT-PMP, since PCP only tells it with a mapping.
+
+        Raises NoRouter, RouterRefused.
+        """
+        transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(
+            _ResponseProtocol, remote_addr=self._address
+        )
+        try:
+            return await self._request(transport, protocol, pmp_address_request(), read_pmp_address)
+        finally:
+            transport.close()
+
     async def _request(
         self,
         transport: asyncio.DatagramTransport,
@@ -128,9 +141,12 @@ class PortMapper:
         self.mapping: Mapping | None = None
         """The current mapping, if any."""
 
-    def start(self, wanted: Callable[[], bool]) -> None:
-        """Request the mapping and renew it before it expires, for as long as `wanted()` is true."""
-        self._task = asyncio.create_task(self._renew_forever(wanted))
+    def start(
+        self, wanted: Callable[[], bool], warning: str = "The router does not let other nodes in"
+    ) -> None:
+        """Request the mapping and renew it before it expires, for as long as `wanted()` is true.
+        A failure is logged with `warning`."""
+        self._task = asyncio.create_task(self._renew_forever(wanted, warning))
 
     async def stop(self) -> None:
         """Stop renewing. The mapping is left to expire, since the node may restart before then."""
@@ -158,7 +174,7 @@ class PortMapper:
             with contextlib.suppress(Unavailable, OSError):
                 await router.map(port, 0)
 
-    async def _renew_forever(self, wanted: Callable[[], bool]) -> None:
+    async def _renew_forever(self, wanted: Callable[[], bool], warning: str) -> None:
         while True:
             now = asyncio.get_running_loop().time()
             if wanted() and now >= self._due:
@@ -166,5 +182,5 @@ class PortMapper:
                 try:
                     await self.open()
                 except Unavailable as error:
-                    log.warning("The router does not let other nodes in: %s", error.message)
+                    log.warning("%s: %s", warning, error.message)
             await asyncio.sleep(CHECK_SECONDS)

@@ -30,7 +30,8 @@ from garage_lite.web.admin.handlers.bucket_config import (
     read_website,
     website_json,
 )
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.handlers.https.addresses import public_site_url
+from garage_lite.web.admin.protocol.context import AdminContext, StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
@@ -211,6 +212,12 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     return found if any(found.values()) or (policy and policy.is_public) else None
 
 
+def _website_urls(context: StoreContext, bucket: Bucket) -> list[str]:
+    if not isinstance(context, AdminContext):
+        return []
+    return [url for alias in _aliases(bucket) if (url := public_site_url(context, alias))]
+
+
 async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]:
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
@@ -224,6 +231,8 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     }
     if website is not None:
         shown["websiteConfig"] = website_json(website)
+        if urls := _website_urls(context, bucket):
+            shown["websiteUrls"] = urls
     if bucket.cors.value is not None:
         shown["corsRules"] = cors_json(bucket.cors.value)
     if bucket.lifecycle.value is not None:

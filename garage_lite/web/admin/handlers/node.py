@@ -21,6 +21,7 @@ from garage_lite.core.workers.table.repair import (
 )
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import draining, partitions_json, storage_limit_json
+from garage_lite.web.admin.handlers.https.addresses import public_s3_url
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
@@ -37,7 +38,7 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     role = context.layout.history.current.roles.get(facts.node)
     connection = {
         "region": facts.region,
-        "s3Endpoint": facts.s3_endpoint,
+        "s3Endpoint": public_s3_url(context),
         "s3UsePathStyle": facts.s3_path_style,
         "k2vEndpoint": facts.k2v_endpoint,
     }

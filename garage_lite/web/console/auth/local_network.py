@@ -24,6 +24,7 @@ _LOCAL: Final = tuple(
         "fe80::/10",
     )
 )
+_SHARED: Final = ip_network("100.64.0.0/10")
 
 
 def is_local_client(address: str | None, headers: Iterable[str]) -> bool:
@@ -43,13 +44,14 @@ def is_home_client(
 
     The router itself is not local, because some routers put their own address on the connections
     that they forward. A public IPv6 address is local if it is in the /64 of `own_address`.
+    A Tailscale address is local if it connects to this machine's Tailscale address.
     """
     found, own = _parsed(address), _parsed(own_address)
     if found is None or _is_proxied(headers) or str(found) == router:
         return False
     if isinstance(found, IPv6Address) and isinstance(own, IPv6Address):
         return _is_private(found) or found.packed[:8] == own.packed[:8]
-    return _is_private(found)
+    return _is_private(found) or (own is not None and found in _SHARED and own in _SHARED)
 
 
 def _is_proxied(headers: Iterable[str]) -> bool:

@@ -76,12 +76,18 @@ class OriginCheck:
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
         self._public = None if public_url is None else _origin(public_url)
 
-    def rejection(self, request: RequestOrigin, *, form: bool = False) -> OriginRejection | None:
+    def rejection(
+        self, request: RequestOrigin, *, form: bool = False, domain_url: str | None = None
+    ) -> OriginRejection | None:
         """Return why a request is rejected, or None if it is accepted.
 
         Set `form` if an HTML form may send the request; its content type is then not checked.
+        `domain_url` is the console's address under the owner's domain, while the console is public.
+        It is accepted over TLS only.
         """
         own = self._own_origin(request)
+        if request.secure and domain_url and _origin(f"https://{request.host}") == domain_url:
+            own = domain_url
         if own is None:
             return OriginRejection(421, "wrong_host")
         if request.origin is not None and request.origin.lower() != own:

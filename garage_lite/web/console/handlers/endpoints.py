@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from garage_lite.web.admin.handlers.https.addresses import public_s3_url
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
@@ -14,12 +15,12 @@ from garage_lite.web.console.state.context import RequestContext, Route, as_json
 def s3_endpoint(ctx: RequestContext) -> str:
     """Return the URL of the S3 API.
 
-    This is `public_endpoint` if it is configured. Otherwise it is the S3 port on the host by which
-    the user reached the console. Raises AdminError if S3 has no port.
+    This is the public address if there is one. Otherwise it is the S3 port on the host by which the
+    user reached the console. Raises AdminError if S3 has no port.
     """
-    facts = ctx.node.admin.facts
-    if facts.s3_endpoint is not None:
-        return facts.s3_endpoint.rstrip("/")
+    facts, public = ctx.node.admin.facts, public_s3_url(ctx.node.admin)
+    if public is not None:
+        return public.rstrip("/")
     if facts.s3_port is None:
         raise AdminError("ServiceUnavailable", "This node does not serve S3 on a port.")
     return _url_on_request_host(ctx, facts.s3_port, facts.s3_secure)
@@ -37,12 +38,23 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 
 async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     """Return the website endpoint, on the host by which the user reached the console, and the root
-    domain of websites. Each is null if there is none."""
-    facts = ctx.node.admin.facts
+    domain of websites. Each is null if there is none.
+
+    `public` lists the websites under the owner's domain, or is null if no domain is set. The `url`
+    of a website is null until it works.
+    """
+    facts, https = ctx.node.admin.facts, ctx.node.admin.https
+    service = None if https is None else https.service
+    public = None
+    if service is not None and service.settings is not None:
+        public = [
+            {"alias": alias, "host": host, "url": service.url(host)}
+            for alias, host in service.websites()
+        ]
     here = None
     if facts.site_port is not None:
         here = _url_on_request_host(ctx, facts.site_port, facts.site_secure)
-    return as_json({"here": here, "rootDomain": facts.site_root_domain})
+    return as_json({"here": here, "rootDomain": facts.site_root_domain, "public": public})
 
 
 ROUTES: Final = (

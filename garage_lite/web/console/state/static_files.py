@@ -30,7 +30,15 @@ _TYPES: Final = {
     ".txt": "text/plain; charset=utf-8",
 }
 """The file types that are served. Other files, such as the list of vendored libraries, are not."""
-DEFERRED_TEXTS: Final = ("cluster_key.", "key_import.", "lock.", "policy.", "presets.", "rewind.")
+DEFERRED_TEXTS: Final = (
+    "cluster_key.",
+    "domain.",
+    "key_import.",
+    "lock.",
+    "policy.",
+    "presets.",
+    "rewind.",
+)
 """Prefixes of the texts that the first page does not need. They load with the other panels."""
 
 

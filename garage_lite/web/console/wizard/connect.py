@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from html import escape
 from typing import Final
-from urllib.parse import urlsplit
 
 from aiohttp import web
 
@@ -16,7 +15,9 @@ from garage_lite.web.admin.handlers.durability import (
     zone_warning_text,
     zone_warnings,
 )
+from garage_lite.web.admin.handlers.https.addresses import public_s3_url, public_site_url
 from garage_lite.web.admin.health.reports import cluster_state
+from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
@@ -40,7 +41,7 @@ _APPLICATION_BY_PURPOSE: Final = {
 async def show(
     ctx: RequestContext, progress: WizardProgress, machine: Machine
 ) -> web.StreamResponse:
-    return _page(ctx, progress, machine)
+    return _page(ctx, progress)
 
 
 @step("connect")
@@ -56,7 +57,7 @@ async def test(
         text = notice(ctx.t("connect.failed", why=error), "bad")
     else:
         text = notice(ctx.t("connect.works"), "good", ' role="status"')
-    return _page(ctx, progress, machine, text, worked=not error)
+    return _page(ctx, progress, text, worked=not error)
 
 
 @step("bucket")
@@ -75,20 +76,14 @@ def _key(ctx: RequestContext, progress: WizardProgress) -> AccessKey:
 def _page(
     ctx: RequestContext,
     progress: WizardProgress,
-    machine: Machine,
     result: str = "",
     worked: bool = False,
 ) -> web.Response:
     t, key = ctx.t, _key(ctx, progress)
-    host = urlsplit(f"//{ctx.request.headers['Host']}").hostname or "127.0.0.1"
-    host = f"[{host}]" if ":" in host else host
+    admin, bucket = ctx.node.admin, progress.drafts["bucket"]
+    site_url = public_site_url(admin, bucket)
     access = BucketAccess(
-        host,
-        machine.s3_port,
-        ctx.node.admin.facts.region,
-        progress.drafts["bucket"],
-        key.id,
-        key.secret,
+        s3_endpoint(ctx), admin.facts.region, bucket, key.id, key.secret, site_url
     )
     opened = _APPLICATION_BY_PURPOSE.get(progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
@@ -152,6 +147,12 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     if is_empty:
         warnings.insert(0, t("done.restored_empty"))
     steps = ["kit", *["backup"] * has_one_copy, *["second"] * (found["places"] <= 1), "alerts"]
+    public_url = public_s3_url(admin)
+    internet = (
+        f'<p><a href="/#/settings/domain">{escape(t("domain.next_step"))}</a></p>'
+        if public_url is None
+        else f"<p>{escape(t('domain.next_step_done', url=public_url))}</p>"
+    )
     todo = "".join(
         f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(t(f'done.{name}_why'))}</li>"
         for name in steps
@@ -161,7 +162,8 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
         f"{''.join(notice(text, 'warn') for text in warnings)}{notice(promise)}"
         f'<section class="card stack"><h2>{escape(t("done.next"))}</h2>'
         f'<ul class="stack">{todo}</ul>{manual if has_one_copy else ""}<div id="kit"></div>'
-        f'</section><p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
+        f"{internet}</section>"
+        f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
     title = t("done.restored_title" if is_empty else "done.title")
     back = "/setup/done?restored" if is_empty else "/setup/done"

@@ -10,6 +10,7 @@ import re
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
+from urllib.parse import urlsplit
 
 from garage_lite.web.admin import manual
 
@@ -18,24 +19,35 @@ EXAMPLE_SECRET: Final = "b892c0665f0ada8a4755dae98baa3b133590e11dae3bcc1f9d769d6
 EXAMPLE_HOST: Final = "127.0.0.1"
 EXAMPLE_PORT: Final = "3900"
 EXAMPLE_DOMAIN: Final = "web.example.org"
-"""The example root domain of websites. It is not replaced, because only the owner knows the real
-one."""
+"""The example root domain of websites. It stays unless the bucket's website has a public
+address."""
 
 
 @dataclass(frozen=True, slots=True)
 class BucketAccess:
     """The settings that an application needs to access a bucket."""
 
-    host: str
-    port: int
+    endpoint: str
+    """The URL of the S3 API, without a path."""
     region: str
     bucket: str
     key_id: str
     secret: str
+    site_url: str | None = None
+    """The public address of the bucket's website, if it has one."""
 
     @property
-    def endpoint(self) -> str:
-        return f"http://{self.host}:{self.port}"
+    def is_secure(self) -> bool:
+        return urlsplit(self.endpoint).scheme == "https"
+
+    @property
+    def host(self) -> str:
+        name = urlsplit(self.endpoint).hostname or ""
+        return f"[{name}]" if ":" in name else name
+
+    @property
+    def port(self) -> int:
+        return urlsplit(self.endpoint).port or (443 if self.is_secure else 80)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +85,26 @@ def snippets(access: BucketAccess) -> list[Snippet]:
         text = example(page)
         text = re.sub(r"(region(?:_name)?\W+|REGION=)garage\b", rf"\g<1>{access.region}", text)
         text = re.sub(rf"(?<![\w.-]){bucket}(?![\w.-])", access.bucket, text)
-        text = text.replace(EXAMPLE_HOST, access.host).replace(EXAMPLE_PORT, str(access.port))
+        text = _with_addresses(text, access, f"{bucket}.{EXAMPLE_DOMAIN}")
         text = text.replace(EXAMPLE_KEY, access.key_id).replace(EXAMPLE_SECRET, access.secret)
         found.append(Snippet(page, title, text, f"applications/{page}"))
     return [*found, _cyberduck(access)]
+
+
+def _with_addresses(text: str, access: BucketAccess, example_site: str) -> str:
+    """Replace the example addresses in one pass, because the real ones may contain them."""
+    parts = urlsplit(access.endpoint)
+    real = {
+        f"http://{EXAMPLE_HOST}:{EXAMPLE_PORT}": access.endpoint,
+        f"{EXAMPLE_HOST}:{EXAMPLE_PORT}": parts.netloc,
+        EXAMPLE_HOST: access.host,
+        f"=> {EXAMPLE_PORT}": f"=> {access.port}",
+        "'use_ssl' => false": f"'use_ssl' => {str(access.is_secure).lower()}",
+        "S3_PROTOCOL=http": f"S3_PROTOCOL={parts.scheme}",
+    }
+    if access.site_url is not None:
+        real[example_site] = urlsplit(access.site_url).netloc
+    return re.sub("|".join(map(re.escape, real)), lambda found: real[found[0]], text)
 
 
 def _aws(access: BucketAccess) -> Snippet:

@@ -18,6 +18,8 @@ from garage_lite.web.console.auth.local_network import is_home_client
         ("203.0.113.9", "192.168.1.2", False),
         ("::ffff:203.0.113.9", "::ffff:192.168.1.2", False),
         ("100.64.0.9", "192.168.1.2", False),
+        ("100.64.0.9", "100.101.0.2", True),
+        ("203.0.113.9", "100.101.0.2", False),
         ("::ffff:192.168.1.1", "::ffff:192.168.1.2", False),
         (None, "192.168.1.2", False),
     ],

@@ -86,6 +86,19 @@ def test_behind_a_proxy_its_own_origin_counts() -> None:
     assert status("box.example.org", "http://box.example.org", "POST", marked=True) == 403
 
 
+def test_the_domains_name_is_accepted_only_while_the_console_is_public_and_over_tls() -> None:
+    own = "https://console.example.org"
+
+    def refusal(origin: str, secure: bool, domain_url: str | None) -> int | None:
+        asked = RequestOrigin("POST", "Console.example.org", origin, marked=True, secure=secure)
+        refused = GUARD.rejection(asked, domain_url=domain_url)
+        return refused and refused.status
+
+    assert refusal(own, True, own) is None
+    assert refusal(own, True, None) == refusal(own, False, own) == 421
+    assert refusal("https://blog.example.org", True, own) == 403
+
+
 def test_a_form_needs_the_origin_alone() -> None:
     own = RequestOrigin(
         "POST", "localhost", "http://localhost", "application/x-www-form-urlencoded"

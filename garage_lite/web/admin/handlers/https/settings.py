@@ -30,7 +30,7 @@ _FLAGS: Final = {
 }
 
 
-async def _service(context: AdminContext) -> HttpsService:
+async def load_service(context: AdminContext) -> HttpsService:
     if context.https is None:
         raise AdminError("NotImplemented", "This node serves no HTTPS.")
     return await asyncio.shield(context.https.load())
@@ -38,7 +38,7 @@ async def _service(context: AdminContext) -> HttpsService:
 
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
-    return await _status(context, await _service(context))
+    return await _status(context, await load_service(context))
 
 
 async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
@@ -54,7 +54,7 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
         if not all(isinstance(name, str) for name in credentials):
             raise Malformed("the names in dnsCredentials must be strings")
         changes["dns_credentials"] = {name: values.text(name) for name in credentials}
-    service = await _service(context)
+    service = await load_service(context)
     # A caller that disconnects must not leave a change half done.
     await asyncio.shield(service.change(lambda old: _changed(old, changes)))
     return await _status(context, service)
@@ -74,7 +74,7 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
 
 async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
-    service = await _service(context)
+    service = await load_service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
@@ -83,7 +83,7 @@ async def renew(context: AdminContext, fields: AdminFields) -> Any:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
     force = fields.flag("force")
     fields.end()
-    service = await _service(context)
+    service = await load_service(context)
     await asyncio.shield(service.retry(force=force))
     return await _status(context, service)
 
@@ -98,6 +98,7 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
         and {
             **{member: getattr(settings, name) or None for member, name in _TEXTS.items()},
             **{member: getattr(settings, name) for member, name in _FLAGS.items()},
+            "routerPorts": settings.router_ports,
             "dnsCredentialNames": sorted(settings.dns_credentials),
         },
         "s3Url": service.s3_url(),

@@ -1,5 +1,5 @@
-// The settings panel: backups, recovery kit, alerts, bandwidth, password, sessions, audit log,
-// updates, host, appearance and node information.
+// The settings panel: backups, recovery kit, domain, alerts, bandwidth, password, sessions, audit
+// log, updates, host, appearance and node information.
 import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { QueryResult, Tag } from "../parts/status.js";
@@ -12,6 +12,7 @@ import { Audit } from "./settings/audit.js";
 import { Backup } from "./settings/backup.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
+import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
 import { NewBuckets } from "./settings/new-buckets.js";
@@ -20,9 +21,9 @@ import { Update } from "./settings/update.js";
 
 const THEMES = ["", "light", "dark"];
 
-export const Panel = () => html`
+export const Panel = ({ parts }) => parts[0] === "domain" ? html`<${DomainScreen} />` : html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Kit} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

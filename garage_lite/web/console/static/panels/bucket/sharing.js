@@ -10,7 +10,7 @@ import { html, useState } from "../../view.js";
 
 const HOURS = [1, 24, 168];
 /** Hosts that are only reachable from the local network. */
-const LOCAL_HOSTS = /^localhost$|\.local$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
+const LOCAL_HOSTS = /^[^.[]+$|\.(local|lan|home|home\.arpa|internal|localdomain|fritz\.box)$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
 
 /** Return a share link. If no access key can read the bucket, create one just for links. */
 async function linkTo(bucket, key, seconds) {

@@ -4,8 +4,11 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { Field } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
+import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+
+const POLL_SECONDS = 5;
 
 export function Tab({ bucket, reload }) {
   const [on, setOn] = useState(bucket.websiteAccess);
@@ -36,27 +39,45 @@ export function Tab({ bucket, reload }) {
 }
 
 /**
- * Show the addresses of the website. A machine at home has no domain, so its hostname can be used
- * with the website port instead.
+ * Show the addresses of the website: those under the owner's domain, and those on the website port.
+ * Without a domain, the machine's hostname can be used with that port.
  */
 function Addresses({ bucket, reload }) {
-  const { data } = useQuery(() => request("/api/endpoints/sites"), []);
+  const { data } = useQuery(() => request("/api/endpoints/sites"), [], POLL_SECONDS);
   const index = bucket.websiteConfig?.indexDocument ?? "index.html";
   const there = useQuery(() => request(`/api/objects/${bucket.id}/present`, { body: { keys: [index] } }), [index]);
   if (!data) return null;
-  const { here, rootDomain } = data;
-  if (!here) return html`<${Notice} kind="warn">${t("website.none")}<//>`;
+  const { here, rootDomain, public: all } = data;
+  const sites = (all ?? []).filter(({ alias }) => bucket.globalAliases.includes(alias));
+  const others = bucket.globalAliases.filter((name) => !sites.some(({ host }) => host === name));
+  const screen = html`<a href=${to("settings", "domain")}>${t("domain.title")}</a>`;
+  return html`<section class="stack narrow"><h2>${t("website.where")}</h2>
+    ${there.data?.length === 0 && html`<${Notice} kind="warn">${t("website.no_index", { index })}<//>`}
+    <ul class="names">
+      ${sites.map(({ host, url }) => html`<li key=${host}>${url ? html`<${Link} url=${url} />` : html`<span>${t("domain.site_pending", { host })} ${screen}</span>`}</li>`)}
+      ${here && others.map((name) => portAddress(name, here, rootDomain)).filter(Boolean).map((url) => html`<li key=${url}><${Link} url=${url} /></li>`)}</ul>
+    ${all ? html`<p>${t("domain.site_own_name")}</p>` : html`
+      ${here ? html`<${OnHostname} bucket=${bucket} here=${here} reload=${reload} />` : html`<${Notice} kind="warn">${t("website.none")}<//>`}
+      <p>${t("domain.site_set_up")} ${screen}</p>`}</section>`;
+}
+
+const Link = ({ url }) => html`<a href=${url} target="_blank">${url}</a>`;
+
+/** Return the address of an alias on the website port, or null if the alias is not a host name. */
+function portAddress(name, here, rootDomain) {
+  const { protocol, hostname, port } = new URL(here);
+  const isHost = name === hostname || name.includes(".");
+  if (!isHost && !rootDomain) return null;
+  return `${protocol}//${isHost ? name : `${name}.${rootDomain.replace(/^\./, "")}`}${port && `:${port}`}`;
+}
+
+function OnHostname({ bucket, here, reload }) {
   const own = new URL(here).hostname;
-  const full = (name) => (rootDomain && !name.includes(".") ? `${name}.${rootDomain.replace(/^\./, "")}` : name);
-  const addHostAlias = () => withToast(async () => {
+  if (bucket.globalAliases.includes(own)) return null;
+  if (/^[\d.]+$|^\[/.test(own)) return html`<p>${t("website.by_name")}</p>`;
+  const addAlias = () => withToast(async () => {
     await change("AddBucketAlias", { bucketId: bucket.id, globalAlias: own });
     await reload();
   }, t("saved"));
-  return html`<section class="stack narrow"><h2>${t("website.where")}</h2>
-    ${there.data?.length === 0 && html`<${Notice} kind="warn">${t("website.no_index", { index })}<//>`}
-    <ul class="names">${bucket.globalAliases.map((name) => html`<li key=${name}>
-      ${name === own ? html`<a href=${here} target="_blank">${here}</a>` : html`<code>${full(name)}</code>`}</li>`)}</ul>
-    <p>${t("website.where_hint")}</p>
-    ${!bucket.globalAliases.includes(own) && (/^[\d.]+$|^\[/.test(own) ? html`<p>${t("website.by_name")}</p>`
-      : html`<p>${t("website.here_hint")}</p><div><${AsyncButton} class="button" run=${addHostAlias}>${t("website.here", { address: here })}<//></div>`)}</section>`;
+  return html`<p>${t("website.here_hint")}</p><div><${AsyncButton} class="button" run=${addAlias}>${t("website.here", { address: here })}<//></div>`;
 }

@@ -1,0 +1,60 @@
+// The screen "Domain and HTTPS", and the card in the settings that leads to it.
+import { change, read, useQuery } from "../../../api.js";
+import { Copyable } from "../../../parts/copy.js";
+import { Field, FormDialog } from "../../../parts/dialog.js";
+import { Icon } from "../../../parts/icon.js";
+import { Notice, QueryResult } from "../../../parts/status.js";
+import { Title } from "../../../parts/title.js";
+import { toast } from "../../../parts/toasts.js";
+import { to } from "../../../router.js";
+import { t } from "../../../texts.js";
+import { html, useState } from "../../../view.js";
+import { Setup } from "./setup.js";
+import { PublicConsole, Status } from "./status.js";
+
+const POLL_SECONDS = 2;
+
+export function DomainCard() {
+  const { data } = useQuery(() => read("GetPublicAddresses"), []);
+  return html`<section class="card spread"><div class="grow"><h2>${t("domain.title")}</h2><p class="hint">${t("domain.hint")}</p>
+    ${data?.s3Url && html`<p><code>${data.s3Url}</code></p>`}</div>
+    <a class="button" href=${to("settings", "domain")}>${t("domain.open")}</a></section>`;
+}
+
+export function DomainScreen() {
+  const result = useQuery(() => Promise.all([read("GetHttpsStatus"), read("GetPublicAddresses")]), [], POLL_SECONDS);
+  const [editing, setEditing] = useState(false);
+  const { reload } = result;
+  const saved = async () => {
+    await reload();
+    setEditing(false);
+  };
+  return html`
+    <a class="row back" href=${to("settings")}><${Icon} name="back" />${t("shell.settings")}</a>
+    <${Title}>${t("domain.title")}<//>
+    <div class="stack narrow"><${QueryResult} result=${result}>${([status, addresses]) => html`
+      ${!status.isLegoInstalled && html`<${Notice} kind="warn">${t("domain.no_lego")}<//>`}
+      ${status.settings && !editing
+        ? html`<${Status} status=${status} reload=${reload} edit=${() => setEditing(true)} />
+          <${PublicConsole} status=${status} reload=${reload} />`
+        : html`<${Setup} status=${status} saved=${saved} cancel=${status.settings && (() => setEditing(false))} />`}
+      <${OwnProxy} addresses=${addresses} reload=${reload} />`}<//>
+      <p><a href="/manual/https" target="_blank">${t("connect.more")}</a></p></div>`;
+}
+
+/** The public S3 address of a reverse proxy or tunnel that the owner runs. */
+function OwnProxy({ addresses: { proxyUrl, configuredUrl }, reload }) {
+  const [open, setOpen] = useState(false);
+  const submit = async ({ url }) => {
+    await change("SetPublicEndpoint", { url });
+    await reload();
+    toast(t("saved"));
+  };
+  return html`<section class="card stack"><div><h2>${t("domain.proxy")}</h2><p class="hint">${t("domain.proxy_hint")}</p></div>
+    ${configuredUrl && html`<${Notice}>${t("domain.proxy_configured", { url: configuredUrl })}<//>`}
+    ${proxyUrl && html`<${Copyable} text=${proxyUrl} label=${t("domain.proxy_url")} />`}
+    <div><button class="button" onClick=${() => setOpen(true)}>${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")}</button></div>
+    ${open && html`<${FormDialog} title=${t("domain.proxy")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+      <${Field} label=${t("domain.proxy_url")} hint=${t("domain.proxy_url_hint")} name="url" inputmode="url" autofocus autocapitalize="none"
+        autocomplete="off" spellcheck=${false} placeholder="https://s3.example.org" defaultValue=${proxyUrl ?? ""} /><//>`}</section>`;
+}

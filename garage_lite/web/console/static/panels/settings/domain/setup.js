@@ -1,0 +1,114 @@
+// The two steps that set up a domain: check it, then request its certificates.
+import { change, errorText } from "../../../api.js";
+import { Field } from "../../../parts/dialog.js";
+import { Notice } from "../../../parts/status.js";
+import { withToast } from "../../../parts/toasts.js";
+import { t } from "../../../texts.js";
+import { html, useState } from "../../../view.js";
+import { CheckResult, useCheck } from "./check.js";
+
+const HTTP = "http-01";
+const DNS = "dns-01";
+const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
+const LETS_ENCRYPT_TERMS = "https://letsencrypt.org/repository/";
+const SECRET = /KEY|TOKEN|SECRET|PASSWORD/;
+const VERBATIM = { autocapitalize: "none", autocomplete: "off", spellcheck: false };
+
+export function Setup({ status, saved, cancel }) {
+  const old = status.settings ?? {};
+  const [domain, setDomain] = useState(old.domain ?? "");
+  const [challenge, setChallenge] = useState(old.challenge ?? HTTP);
+  const check = useCheck();
+  // The second step stays on the screen during another check, so that its fields keep their values.
+  const [hasChecked, setHasChecked] = useState(false);
+  if (check.report && !hasChecked) setHasChecked(true);
+  const submit = (event) => {
+    event.preventDefault();
+    check.run(domain, challenge);
+  };
+  const edit = (set) => (event) => {
+    set(event.target.value);
+    check.clear();
+  };
+  return html`
+    <form class="card stack" onSubmit=${submit}><h2>${t("domain.step_check")}</h2>
+      <${Field} label=${t("domain.name")} hint=${t("domain.name_hint")} name="domain" required inputmode="url" ...${VERBATIM}
+        placeholder="box.example.org" value=${domain} onInput=${edit(setDomain)} />
+      <fieldset class="stack tight"><legend>${t("domain.challenge")}</legend>${[[HTTP, "http"], [DNS, "dns"]].map(([value, name]) => html`
+        <label key=${value} class="check"><input type="radio" name="challenge" value=${value} checked=${challenge === value} onChange=${edit(setChallenge)} />
+          <span><strong>${t(`domain.${name}`)}</strong><br /><span class="hint">${t(`domain.${name}_hint`)}</span></span></label>`)}</fieldset>
+      <div class="row"><button class="button ${check.report ? "" : "primary"}" disabled=${check.busy}>${t(check.report ? "domain.check_again" : "domain.check")}</button>
+        ${cancel && html`<button type="button" class="button" onClick=${cancel}>${t("cancel")}</button>`}</div>
+      <${CheckResult} check=${check} />
+      ${check.report && !status.settings && html`<p class="hint">${t("domain.exposed")}</p>`}</form>
+    ${hasChecked && html`<${Request} old=${old} providers=${status.dnsProviders} challenge=${challenge} report=${check.report} saved=${saved} />`}`;
+}
+
+function Request({ old, providers, challenge, report, saved }) {
+  const [error, setError] = useState(null);
+  const [busy, setBusy] = useState(false);
+  const [directory, setDirectory] = useState(old.directoryUrl ?? LETS_ENCRYPT);
+  const isLetsEncrypt = [LETS_ENCRYPT, ""].includes(directory.trim());
+  const isDoubtful = ["unknown", "problem"].includes(report?.verdict);
+  const submit = async (event) => {
+    event.preventDefault();
+    const fields = Object.fromEntries(new FormData(event.target));
+    setBusy(true);
+    setError(null);
+    try {
+      await change("SetHttpsSettings", settingsOf(fields, report.domain, challenge, old));
+      if (fields.router) await withToast(() => change("SetRouterWebPorts", { open: true }), t("domain.router_done"));
+      await saved();
+    } catch (failed) {
+      setError(failed);
+    }
+    setBusy(false);
+  };
+  return html`<form class="card stack" onSubmit=${submit}><h2>${t("domain.step_request")}</h2>
+    <${Field} label=${t("domain.email")} hint=${t("domain.email_hint")} name="email" type="email" required defaultValue=${old.email ?? ""} />
+    ${challenge === DNS && html`<${Provider} old=${old} providers=${providers} />`}
+    ${report?.canAskRouter && html`<label class="check"><input type="checkbox" name="router" /><span>${t("domain.router_ask")}</span></label>`}
+    <details><summary>${t("domain.advanced")}</summary><div class="stack">
+      <${Field} label=${t("domain.directory")} name="directoryUrl" inputmode="url" ...${VERBATIM} value=${directory} onInput=${(event) => setDirectory(event.target.value)} />
+      <${Field} label=${t("domain.root")} hint=${t("domain.root_hint")} name="caCertificate">${(attributes) => html`
+        <textarea ...${attributes} class="mono" rows="3" ...${VERBATIM} defaultValue=${old.caCertificate ?? ""}></textarea>`}<//>
+      ${challenge === DNS && html`
+        <${Field} label=${t("domain.resolver")} hint=${t("domain.resolver_hint")} name="dnsResolver" ...${VERBATIM} defaultValue=${old.dnsResolver ?? ""} />
+        <label class="check"><input type="checkbox" name="dnsPropagationCheck" defaultChecked=${old.dnsPropagationCheck ?? true} /><span>${t("domain.propagation")}</span></label>`}</div></details>
+    <label class="check"><input type="checkbox" name="acceptTerms" required /><span>${t(isLetsEncrypt ? "domain.terms_default" : "domain.terms")}</span></label>
+    <p class="hint">${t("domain.logs")} ${isLetsEncrypt && html`<a href=${LETS_ENCRYPT_TERMS} target="_blank" rel="noreferrer">${t("domain.terms_read")}</a>`}</p>
+    ${!report && html`<p class="soft">${t("domain.check_first")}</p>`}
+    ${isDoubtful && html`<${Notice}>${t("domain.anyway_hint")}<//>`}
+    ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
+    <div class="actions"><button class="button primary" disabled=${busy || !report}>${t(isDoubtful ? "domain.anyway" : "domain.request")}</button></div></form>`;
+}
+
+/** Return the body of SetHttpsSettings. Saved credentials are kept if all their fields are empty. */
+function settingsOf(fields, domain, challenge, old) {
+  const { email, directoryUrl, caCertificate, dnsProvider, dnsResolver } = fields;
+  const common = { domain, challenge, email, directoryUrl, caCertificate, acceptTerms: Boolean(fields.acceptTerms) };
+  if (challenge !== DNS) return common;
+  const typed = Object.entries(fields).filter(([name, value]) => /^[A-Z]/.test(name) && value);
+  const keeps = !typed.length && dnsProvider === old.dnsProvider;
+  return {
+    ...common, dnsProvider, dnsResolver, dnsPropagationCheck: Boolean(fields.dnsPropagationCheck),
+    ...(!keeps && { dnsCredentials: Object.fromEntries(typed) }),
+  };
+}
+
+function Provider({ old, providers }) {
+  const [code, setCode] = useState(old.dnsProvider ?? "");
+  const provider = providers.find((each) => each.code === code);
+  const isSaved = code === old.dnsProvider;
+  const credential = (name, isRequired) => html`
+    <${Field} key=${name} label=${isRequired ? name : `${name} ${t("domain.optional")}`} name=${name} required=${isRequired && !isSaved}
+      ...${VERBATIM} ...${SECRET.test(name) && { type: "password", autocomplete: "new-password" }} />`;
+  return html`
+    <${Field} label=${t("domain.provider")} hint=${t("domain.provider_hint")} name="dnsProvider">${(attributes) => html`
+      <select ...${attributes} required onChange=${(event) => setCode(event.target.value)}><option value="" selected=${!code}></option>
+        ${providers.map((each) => html`<option key=${each.code} value=${each.code} selected=${each.code === code}>${each.name}</option>`)}</select>`}<//>
+    ${provider && html`<div class="stack">
+      ${!provider.inDebian12 && html`<${Notice} kind="warn">${t("domain.provider_missing", { name: provider.name })}<//>`}
+      <p class="hint">${t(isSaved ? "domain.credentials_kept" : "domain.credentials_hint")}</p>
+      ${provider.required.map((name) => credential(name, true))}${provider.optional.map((name) => credential(name, false))}</div>`}`;
+}
