@@ -84,7 +84,7 @@ async def open_listeners(
     backups = BackupService(Host(), node, admin.facts.hostname, console_directory)
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
-    https = HttpsFeature(partial(_start_https, node, console_listeners, opened))
+    https = HttpsFeature(partial(_start_https, node, admin, console_listeners, opened))
     imports = import_loader(node)
     admin = replace(admin, https=https, backups=backups, imports=imports)
     async with contextlib.AsyncExitStack() as stop:
@@ -113,14 +113,14 @@ async def open_listeners(
         node.background.runner.add(history, at_once=True)
         node.background.check_presence()
         slow_hash = admin.access.tokens.hasher
-        console_backend = AttachedNode(api, context, _s3_context(node), slow_hash, history)
+        console_backend = AttachedNode(api, context, _s3_context(node, admin), slow_hash, history)
         stop.enter_context(console_listeners.console.running(console_backend))
         for name, address in _console_addresses(config):
             await stop.enter_async_context(
                 console_listeners.listen(address, certificates.get(name))
             )
         await _wait_for_quorum(admin, mesh)
-        await _open_client_listeners(stop, node, certificates, measured, spans, https)
+        await _open_client_listeners(stop, node, admin, certificates, measured, spans, https)
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:
             await https.load()
@@ -137,6 +137,7 @@ async def open_listeners(
 async def _open_client_listeners(
     stop: contextlib.AsyncExitStack,
     node: Node,
+    admin: AdminContext,
     certificates: Mapping[str, Certificate],
     measured: MetricSources,
     spans: SpanExporter | None,
@@ -149,7 +150,7 @@ async def _open_client_listeners(
     stop.push_async_callback(drain_concurrently, listeners, node.background)
     if config.s3_api.api_bind_addr is not None:
         s3_server = await serve_s3(
-            _s3_context(node),
+            _s3_context(node, admin),
             [str(config.s3_api.api_bind_addr)],
             certificate=certificates.get("s3_api"),
         )
@@ -178,7 +179,10 @@ async def _open_client_listeners(
 
 
 async def _start_https(
-    node: Node, console_listeners: ConsoleListeners, opened: asyncio.Future[_Instruments]
+    node: Node,
+    admin: AdminContext,
+    console_listeners: ConsoleListeners,
+    opened: asyncio.Future[_Instruments],
 ) -> HttpsService:
     """Start the HTTPS service once the configured listeners are open, which take precedence."""
     from garage_lite.server.https import PublicServices, start_https
@@ -189,7 +193,7 @@ async def _start_https(
         service.counts = measured.listeners.setdefault(name, service.counts)
         return service if spans is None else TracedService(service, spans.tracer, _TITLES[name])
 
-    services = PublicServices(_s3_context(node), _site_context(node), instrument)
+    services = PublicServices(_s3_context(node, admin), _site_context(node), instrument)
     return await start_https(node, console_listeners, services)
 
 
@@ -296,7 +300,7 @@ def _site_context(node: Node) -> SiteContext:
     )
 
 
-def _s3_context(node: Node) -> S3Context:
+def _s3_context(node: Node, admin: AdminContext) -> S3Context:
     s3 = node.config.s3_api
     handler = batching_handler()
     return S3Context(
@@ -321,6 +325,7 @@ def _s3_context(node: Node) -> S3Context:
             host_id=node.key.node.hex()[:16],
         ),
         calendar=node.lifecycle.calendar,
+        is_ready=lambda: health(admin).status != "unavailable",
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
         log_requests=node.config.log_requests,

@@ -12,6 +12,7 @@ from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate
+from garage_lite.web.s3 import probes
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import dispatch_request
 from garage_lite.web.s3.handlers.cors import cors_response_headers
@@ -67,7 +68,8 @@ class S3Service:
         request.request_id = exchange.request_id
         request.connection, request.environment = exchange.protocol, self._environment
         try:
-            reply = await dispatch_request(
+            dispatch = probes.dispatch if exchange.target in probes.PATHS else dispatch_request
+            reply = await dispatch(
                 self._context, self._verifier, request, exchange.payload, exchange.send_continue
             )
             reply.headers += cors_response_headers(self._context, request)
@@ -118,6 +120,8 @@ def _operation_name(request: S3Request | None) -> str:
         return UNKNOWN
     if request.method == "OPTIONS":
         return "Options"
+    if probes.is_probe(request):
+        return "HealthCheck"
     try:
         return find_operation(request.method, request.scope, request.query, request.headers).name
     except S3Error:

@@ -54,6 +54,8 @@ class S3Context:
     """The calendar by which lifecycle rules expire objects."""
     has_layout: Callable[[], bool] = lambda: True
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
+    is_ready: Callable[[], bool] = lambda: False
+    """Returns whether enough nodes are up for reads and writes."""
     log_event: Callable[..., None] | None = None
     """A cheaper alternative to the logging module for the request log. It is called with the time
     in microseconds, a logger name, a function that formats the message, and that function's
