@@ -255,6 +255,17 @@ _NODE_COMMANDS: Final = (
     command(
         "server",
         "Run the node",
+        Positional(
+            "VOLUME",
+            "Keep the configuration and the data in this directory, and listen on MinIO's ports",
+            required=False,
+            many=True,
+            kind="file",
+        ),
+        value_option("--address", "ADDRESS", "With a volume: address of the S3 API [:9000]"),
+        value_option(
+            "--console-address", "ADDRESS", "With a volume: address of the console [:9001]"
+        ),
         flag("--single-node", "Set up a layout of this node alone"),
         flag("--default-access-key", "Make the key of GARAGE_DEFAULT_ACCESS_KEY, ..._SECRET_KEY"),
         flag("--default-bucket", "Make the bucket GARAGE_DEFAULT_BUCKET for that key"),

@@ -14,6 +14,7 @@ key, the problem and the allowed values. This package never opens a data directo
     key_path        where the cluster key file is
     kubernetes      location and credentials of the Kubernetes API inside a pod
     secret_files    secrets from flags, the environment and files with mode 0600
+    volume          one directory for the configuration and the data, as in the container image
 """
 
 from __future__ import annotations
@@ -210,11 +211,13 @@ class Config:
 def find_config_file(flags: GlobalFlags) -> str | None:
     """Return the configuration file to read, or None if there is none.
 
-    The file named in `flags` comes first, then /etc/garage.toml, then the appliance's file.
+    The file named in `flags` comes first, then /etc/garage.toml, then the file of the volume or,
+    without a volume, of the appliance.
     """
     if flags.config_file is not None:
         return flags.config_file
-    usual = (DEFAULT_CONFIG_FILE, APPLIANCE_CONFIG_FILE)
+    own = os.path.join(flags.volume, "garage.toml") if flags.volume else APPLIANCE_CONFIG_FILE
+    usual = (DEFAULT_CONFIG_FILE, own)
     return next((path for path in usual if os.path.exists(path)), None)
 
 

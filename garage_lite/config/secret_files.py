@@ -32,6 +32,8 @@ class GlobalFlags:
     metrics_token: str | None = field(default=None, repr=False)
     metrics_token_file: str | None = None
     allow_world_readable_secrets: bool | None = None
+    volume: str | None = None
+    """The directory that holds the whole node. Only the environment sets it."""
 
     def with_environment(self, environ: Mapping[str, str]) -> GlobalFlags:
         """Return a copy with unset fields filled in from the GARAGE_* variables.
@@ -46,6 +48,7 @@ class GlobalFlags:
         found: dict[str, Any] = {
             "config_file": self.config_file or env("CONFIG_FILE"),
             "rpc_host": self.rpc_host or env("RPC_HOST"),
+            "volume": env("LITE_VOLUME"),
         }
         for name in ("rpc_secret", "admin_token", "metrics_token"):
             given = getattr(self, name), getattr(self, f"{name}_file")
@@ -120,7 +123,7 @@ def write_secret(path: str, text: str) -> None:
     try:
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with open(descriptor, "w", encoding="ascii") as file:
+        with open(descriptor, "w", encoding="utf-8") as file:
             file.write(text + "\n")
             file.flush()
             os.fsync(descriptor)

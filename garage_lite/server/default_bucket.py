@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, Unavailable
@@ -23,36 +24,41 @@ log = logging.getLogger("garage_lite.defaults")
 
 RETRY_SECONDS: Final = 2.0
 
+SetUp = Callable[[Node], Awaitable[None]]
+"""A further step of the first start. It must be safe to repeat."""
+
 
 @contextlib.asynccontextmanager
 async def ensure_defaults(
-    node: Node, bucket_name: str | None, access_key: tuple[str, str] | None
+    node: Node,
+    bucket_name: str | None,
+    access_key: tuple[str, str] | None,
+    set_up: SetUp | None = None,
 ) -> AsyncIterator[None]:
     """Create the default key and bucket, retrying in the background while the cluster is
     unavailable.
 
-    `access_key` is the key's id and secret. If it is None, nothing is created. Raises the errors
-    that a retry cannot fix: KeyAlreadyExists, InvalidArgument, InvalidName and StorageFailed.
+    `access_key` is the key's id and secret. If it is None, neither is created. `set_up` runs first.
+    Raises the errors that a retry cannot fix: KeyAlreadyExists, InvalidArgument, InvalidName,
+    ConfigError and StorageFailed.
     """
-    if access_key is None:
-        yield
-        return
+    create = partial(_create, node, bucket_name, access_key, set_up)
     try:
-        await _create(node, bucket_name, *access_key)
+        await create()
     except Unavailable as error:
         log.warning("The default access key and bucket are made later: %s", error)
     else:
         yield
         return
-    async with in_background(_retry_create(node, bucket_name, *access_key)):
+    async with in_background(_retry(create)):
         yield
 
 
-async def _retry_create(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+async def _retry(create: Callable[[], Awaitable[None]]) -> None:
     while True:
         await asyncio.sleep(RETRY_SECONDS)
         try:
-            await _create(node, bucket_name, key_id, secret)
+            await create()
         except Unavailable as error:
             log.debug("The default access key and bucket are made later: %s", error)
         except GarageLiteError as error:
@@ -63,7 +69,14 @@ async def _retry_create(node: Node, bucket_name: str | None, key_id: str, secret
             return
 
 
-async def _create(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+async def _create(
+    node: Node, bucket_name: str | None, access_key: tuple[str, str] | None, set_up: SetUp | None
+) -> None:
+    if set_up is not None:
+        await set_up(node)
+    if access_key is None:
+        return
+    key_id, secret = access_key
     await node.directory.fetch_latest()
     if node.directory.key(key_id) is None:
         await node.keys.import_key(key_id, secret, "default access key")

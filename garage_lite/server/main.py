@@ -39,7 +39,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
-from garage_lite.server.default_bucket import ensure_defaults
+from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.discovery import Discovery, PeerRegistry, configured_registries
 from garage_lite.server.listeners import open_listeners
 from garage_lite.system import (
@@ -89,14 +89,18 @@ def run_server(
     single_node: bool = False,
     default_bucket: str | None = None,
     default_access_key: tuple[str, str] | None = None,
+    set_up: SetUp | None = None,
 ) -> int:
     """Run the node until SIGTERM or SIGINT and return the exit status. Errors are printed to
     stderr."""
     for warning in config.warnings:
         log.warning("%s", warning)
     tune_interpreter()
+    defaults = partial(
+        ensure_defaults, bucket_name=default_bucket, access_key=default_access_key, set_up=set_up
+    )
     try:
-        return asyncio.run(_serve(config, single_node, default_bucket, default_access_key))
+        return asyncio.run(_serve(config, single_node, defaults))
     except GarageLiteError as error:
         sys.stderr.write(f"Error: {startup_error_message(error)}\n")
         return 1
@@ -130,8 +134,7 @@ def tune_interpreter() -> None:
 async def _serve(
     config: Config,
     single_node: bool,
-    default_bucket: str | None,
-    default_access_key: tuple[str, str] | None,
+    defaults: Callable[[Node], AbstractAsyncContextManager[None]],
 ) -> int:
     stopping = install_signal_handlers()
     notifier = systemd_notifier()
@@ -140,9 +143,6 @@ async def _serve(
         guard = OriginCheck([socket.gethostname()], config.console.public_url)
         console = Console(files, config.metadata_dir, clock, entropy, guard)
         console.account.setup_code()
-        defaults = partial(
-            ensure_defaults, bucket_name=default_bucket, access_key=default_access_key
-        )
         console_listeners = ConsoleListeners(console)
         async with (
             console_listeners.listen_all(notifier.inherited_sockets),

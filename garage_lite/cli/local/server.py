@@ -23,7 +23,18 @@ def server(context: Context) -> int:
     logs.set_up(context.environ)
     single_node = context.values["single_node"]
     default_key, default_bucket = _defaults(context)
-    if find_config_file(context.flags) is None:
+    set_up = None
+    if context.values["volume"] or context.flags.volume:
+        from garage_lite.cli.local.volume import open_volume
+
+        config, set_up = open_volume(context)
+        single_node = single_node and config.replication_factor is not None
+    elif context.values["address"] or context.values["console_address"]:
+        raise CommandFailed(
+            "--address and --console-address need a volume, as in `garage-lite server /data`."
+            " Otherwise set the addresses in garage.toml."
+        )
+    elif find_config_file(context.flags) is None:
         config = embedded(context.environ, context.flags, SystemEntropy())
         single_node = True
     else:
@@ -35,6 +46,7 @@ def server(context: Context) -> int:
         single_node=single_node,
         default_bucket=default_bucket,
         default_access_key=default_key,
+        set_up=set_up,
     )
 
 

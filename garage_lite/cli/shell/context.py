@@ -8,6 +8,7 @@ from typing import Any, Final
 from garage_lite.cli.shell.parse import Values
 from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import GlobalFlags
+from garage_lite.core.errors import ConfigError
 
 PAGE_ROWS: Final = 10_000
 """Number of rows that Garage returns when a request sets no limit."""
@@ -119,6 +120,11 @@ class Context:
         """The effective configuration, loaded on first use. Raises ConfigError."""
         if self._config is None:
             path = find_config_file(self.flags)
+            if path is None and self.flags.volume:
+                raise ConfigError(
+                    f"{self.flags.volume} has no garage.toml that this user can read: it is written"
+                    " when the node first starts"
+                )
             if path is None:
                 self._config = embedded(self.environ, self.flags, None)
             else:

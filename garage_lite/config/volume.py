@@ -1,0 +1,90 @@
+"""Prepares a volume: one directory that holds a node's configuration, metadata and data.
+
+The container image runs its node in a volume, and so does `garage-lite server DIRECTORY`.
+"""
+
+from __future__ import annotations
+
+import glob
+import json
+import os
+from typing import Final
+
+from garage_lite.config.secret_files import write_secret
+from garage_lite.core.errors import DataDirError
+
+CONFIG_NAME: Final = "garage.toml"
+_MINIO_MARK: Final = ".minio.sys"
+_OWN_NAMES: Final = (CONFIG_NAME, "meta", "data")
+_CONFIG: Final = """\
+# Written at the first start. You may change it; it is read when the node starts.
+metadata_dir = {metadata_dir}
+data_dir = {data_dir}
+replication_factor = "auto"
+rpc_bind_addr = "[::]:3901"
+
+[s3_api]
+s3_region = "us-east-1"
+api_bind_addr = "[::]:9000"
+
+[s3_web]
+bind_addr = "[::]:3902"
+
+[admin]
+api_bind_addr = "[::]:9001"\
+"""
+"""The ports of S3 and of the console, and the region, are those that MinIO's clients expect."""
+
+
+def prepare_volume(directory: str) -> str:
+    """Return the volume's configuration file, which is written if there is none.
+
+    Raises DataDirError, before anything is written, if the volume holds MinIO's data or this user
+    cannot write to it. Raises ConfigError if the write fails.
+    """
+    _refuse_minio_data(directory)
+    _require_access(directory)
+    path = os.path.join(directory, CONFIG_NAME)
+    if not os.path.exists(path):
+        metadata_dir, data_dir = (
+            json.dumps(os.path.join(directory, name), ensure_ascii=False) for name in _OWN_NAMES[1:]
+        )
+        write_secret(path, _CONFIG.format(metadata_dir=metadata_dir, data_dir=data_dir))
+    return path
+
+
+def foreign_names(directory: str) -> list[str]:
+    """Return the visible entries of a volume that do not belong to a node."""
+    return sorted(set(glob.glob("*", root_dir=directory)) - {*_OWN_NAMES, "lost+found"})
+
+
+def _refuse_minio_data(directory: str) -> None:
+    if glob.glob(_MINIO_MARK, root_dir=directory) or glob.glob(
+        f"*/{_MINIO_MARK}", root_dir=directory
+    ):
+        raise DataDirError(
+            f"{directory} holds MinIO's data ({_MINIO_MARK}), which Garage Lite cannot read."
+            " Nothing was changed. Keep MinIO running on that directory, give Garage Lite an empty"
+            " one, and copy the buckets with `garage-lite import`"
+        )
+
+
+def _require_access(directory: str) -> None:
+    if not os.path.exists(directory):
+        return
+    if not os.path.isdir(directory):
+        raise DataDirError(f"{directory} is not a directory")
+    if os.statvfs(directory).f_flag & os.ST_RDONLY:
+        raise DataDirError(f"{directory} is read-only: mount a writable volume there")
+    needs = {directory: os.R_OK | os.W_OK | os.X_OK}
+    for name in _OWN_NAMES:
+        needs[os.path.join(directory, name)] = os.R_OK if name == CONFIG_NAME else needs[directory]
+    for path, mode in needs.items():
+        if os.path.exists(path) and not os.access(path, mode):
+            found, user = os.stat(path), f"{os.getuid()}:{os.getgid()}"
+            raise DataDirError(
+                f"the node runs as user {user} and lacks permission for {path} (owner"
+                f" {found.st_uid}:{found.st_gid}, mode {found.st_mode & 0o777:o}). Run `chown -R"
+                f" {user}` on the volume's directory, or run the node as its owner (Docker's"
+                " --user). With SELinux, add :Z to the mount"
+            )
