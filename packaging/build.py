@@ -4,6 +4,7 @@
     python3 packaging/build.py binary --arch amd64
     python3 packaging/build.py deb --arch arm64
     python3 packaging/build.py image --arch amd64
+    python3 packaging/build.py container --arch arm64
     python3 packaging/build.py apt --key release@example.org
     python3 packaging/build.py imager --url https://download.example.org
 
@@ -24,14 +25,16 @@ from __future__ import annotations
 
 import argparse
 import datetime
+import functools
 import hashlib
 import re
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 import environment
-from builders import freezing, inventory, packages, repository
+from builders import container, freezing, inventory, packages, repository
 from builders.architectures import ARCHITECTURES, Architecture
 from builders.cache import Cache
 from builders.freezing import Frozen
@@ -57,6 +60,10 @@ def main() -> None:
             action="store_true",
             help="reuse a build root of up to a week ago; for tests, not for releases",
         )
+        if name == "deb":
+            built.add_argument(
+                "--container", action="store_true", help="also make the container image of it"
+            )
     apt = products.add_parser("apt")
     listed = products.add_parser("imager")
     listed.add_argument("--url", required=True, help="of the folder with the images")
@@ -70,6 +77,8 @@ def main() -> None:
         product = imager.write(DIST, arguments.url, datetime.datetime.now(datetime.UTC).date())
     else:
         build = PRODUCTS[arguments.product]
+        if getattr(arguments, "container", False):
+            build = functools.partial(build_package, with_container=True)
         cache = Cache() if arguments.cache else None
         product = build(ARCHITECTURES[arguments.arch], arguments.update_key or "", cache)
     write_checksums(DIST)
@@ -91,11 +100,22 @@ def build_binary(arch: Architecture, key: str, cache: Cache | None) -> Path:
     return _keep_binary(freezing.freeze(arch, key, cache), arch)
 
 
-def build_package(arch: Architecture, key: str, cache: Cache | None) -> Path:
+def build_package(
+    arch: Architecture, key: str, cache: Cache | None, with_container: bool = False
+) -> Path:
     """Build the Debian package, and keep the single executable of the same build."""
     frozen = freezing.freeze(arch, key, cache)
     _keep_binary(frozen, arch)
+    if with_container:
+        container.build(frozen, arch, DIST, cache)
     return packages.build(frozen, arch, DIST)
+
+
+def build_container(arch: Architecture, key: str, cache: Cache | None) -> Path:
+    """Build the container image, and keep the single executable of the same build."""
+    frozen = freezing.freeze(arch, key, cache)
+    _keep_binary(frozen, arch)
+    return container.build(frozen, arch, DIST, cache)
 
 
 def build_image(arch: Architecture, key: str, cache: Cache | None) -> Path:
@@ -123,7 +143,12 @@ def write_checksums(directory: Path) -> None:
     (directory / "SHA256SUMS").write_text("".join(lines))
 
 
-PRODUCTS: Final = {"binary": build_binary, "deb": build_package, "image": build_image}
+PRODUCTS: Final[dict[str, Callable[[Architecture, str, Cache | None], Path]]] = {
+    "container": build_container,
+    "binary": build_binary,
+    "deb": build_package,
+    "image": build_image,
+}
 
 
 if __name__ == "__main__":

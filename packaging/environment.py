@@ -23,6 +23,7 @@ APPLICATIONS = {
     ROOT / ".venv-generators": ROOT / "packaging" / "generators.txt",
 }
 """Virtual environments for the applications that the tests run, and their requirements files."""
+MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
 PYTHON_MIN = (3, 11)
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -169,6 +170,18 @@ def ensure_applications() -> None:
     """
     for directory, listing in APPLICATIONS.items():
         ensure_listed(directory, listing)
+
+
+def ensure_minio_client() -> None:
+    """Install `mc` from conda-forge, because Debian 12 lacks it. This needs micromamba."""
+    if MINIO_CLIENT.exists():
+        return
+    if not shutil.which("micromamba"):
+        say("without micromamba, MinIO's client is not installed and its test is skipped")
+        return
+    say("installing MinIO's client")
+    options = ("--yes", "--quiet", "--override-channels", "--channel=conda-forge")
+    run(["micromamba", "create", *options, "--prefix", MINIO_CLIENT.parents[1], "minio-client"])
 
 
 def ensure_listed(directory: Path, listing: Path) -> None:

@@ -10,6 +10,8 @@ is about all of them: publish that one in a folder with the files themselves. A 
 program also gets `<file>.no-way-back.update`, for the console of a version with an older data
 format. Whoever has the key decides what runs on all nodes: keep it off the machines that build and
 publish.
+
+A container image is not an update, so it is skipped. SHA256SUMS covers it.
 """
 
 from __future__ import annotations
@@ -59,7 +61,10 @@ def main() -> None:
     import build
     from builders import freezing
 
-    made = sign_files(arguments.files, arguments.key, freezing.version(), since=arguments.since)
+    files = [file for file in arguments.files if not file.name.endswith(".oci.tar")]
+    if not files:
+        raise SystemExit("a container image is not an update: sign SHA256SUMS with GnuPG instead")
+    made = sign_files(files, arguments.key, freezing.version(), since=arguments.since)
     made += sign_no_way_back(made[0], arguments.key)
     build.write_checksums(made[0].parent)
     print(*made, sep="\n")

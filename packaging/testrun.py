@@ -64,11 +64,13 @@ REQUIREMENTS: Final = {
     "browser": Requirements({**_BROWSER, "lego": "lego", "pebble": "pebble"}, node_modules=True),
     "applications": Requirements(
         {
+            "caddy": "caddy",
             "docker-registry": "docker-registry",
             "duplicity": "duplicity",
             "fish": "fish",
             "fusermount3": "fuse3",
             "gpg": "gnupg",
+            "nginx": "nginx",
             "node": "nodejs",
             "npm": "npm",
             "rclone": "rclone",
@@ -84,7 +86,9 @@ REQUIREMENTS: Final = {
         node_modules=True,
     ),
     # The builders install their own tools.
-    "packages": Requirements({"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}),
+    "packages": Requirements(
+        {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk", "umoci": "umoci"}
+    ),
     "slow": Requirements(
         {
             "lego": "lego",
@@ -175,6 +179,7 @@ def _install(names: Iterable[str]) -> None:
         environment.say(f"missing, and this user cannot install them: {', '.join(absent)}")
     if any(each.applications for each in needs):
         environment.ensure_applications()
+        environment.ensure_minio_client()
     if any(each.node_modules for each in needs) and shutil.which("npm"):
         _ensure_node_modules()
 
@@ -242,7 +247,10 @@ def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int
 
 
 def _check_packages() -> None:
-    """Build the binary and the Debian package for amd64, and test both. Exits on failure."""
+    """Build the binary and the Debian package for amd64, and test both. Exits on failure.
+
+    The same build makes the container image, which tests/packaging/test_container.py runs.
+    """
     python, scripts, dist = VENV / "bin" / "python", ROOT / "packaging", ROOT / "dist"
     version = freezing.version()
     with tempfile.TemporaryDirectory() as directory:
@@ -250,7 +258,7 @@ def _check_packages() -> None:
         with _stage("build"):
             environment.run([python, scripts / "release.py", "key", key])
             options = ("--arch=amd64", "--cache", f"--update-key={key}.pub")
-            environment.run([python, scripts / "build.py", "deb", *options])
+            environment.run([python, scripts / "build.py", "deb", "--container", *options])
         with _stage("self-test of the binary"):
             binary = dist / f"garage-lite-{version}-amd64"
             environment.run([python, scripts / "selftest.py", binary])

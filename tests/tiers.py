@@ -72,6 +72,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "packages": (
         "tests/packaging/test_bootstrap.py",
+        "tests/packaging/test_container.py",
         "tests/packaging/test_repository.py",
         "tests/packaging/test_image.py::test_partitions_follow_each_other",
     ),
@@ -88,6 +89,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
         "tests/cli/test_access.py",
+        "tests/cli/test_volume.py::test_the_root_key_across_restarts",
         "tests/fuzz/test_fuzz.py::test_a_seeded_search_finds_nothing",
         "tests/cli/export/test_disks.py",
         "tests/cli/test_cluster_key.py",

@@ -25,6 +25,8 @@ path>"."""
 _ARCHIVE: Final = "_PYI_ARCHIVE_FILE"
 """Environment variable in which PyInstaller passes a single-file program's path to its
 processes."""
+CONTAINER_DIRECTORY: Final = "/opt/garage-lite-container"
+"""Where the container image has the program. packaging/builders/container.py has the same value."""
 HEALTHY: Final = b"well\n"
 START_SECONDS: Final = 120
 """Allows time to unpack a program on a slow memory card."""
@@ -64,6 +66,11 @@ def require_one_file() -> None:
     """Unless this is a single-file program, raise an UpdateRefused that explains how to update
     it."""
     match installed_as():
+        case InstallKind.FOLDER if os.path.dirname(own_file()) == CONTAINER_DIRECTORY:
+            raise UpdateRefused(
+                "Garage Lite runs here from a container image: load the new image, then create the"
+                " container again with the same volume"
+            )
         case InstallKind.FOLDER:
             raise UpdateRefused(
                 "Garage Lite is installed here as a package, which the system updates: run"

@@ -17,6 +17,20 @@ _SHOWN: Final = "${Package} ${Version} ${Architecture}\\n"
 
 def write(path: Path, frozen: Frozen, arch: Architecture, version: str) -> None:
     """List the bundled Python packages, the bootloader and the bundled Debian libraries."""
+    _write(path, "application", frozen.file, version, _program_components(frozen, arch))
+
+
+def write_container(
+    image: Path, frozen: Frozen, arch: Architecture, version: str, debian: list[tuple[str, str]]
+) -> None:
+    """List, beside `image`, the parts of its program and these Debian packages with versions."""
+    components = _program_components(frozen, arch)
+    added = [_component("deb/debian", *each, f"?arch={arch.debian}") for each in debian]
+    components += [each for each in added if each not in components]
+    _write(image.with_name(f"{image.name}.cdx.json"), "container", image, version, components)
+
+
+def _program_components(frozen: Frozen, arch: Architecture) -> list[dict[str, Any]]:
     components = [
         _component("pypi", name, each)
         for name, each in sorted(
@@ -27,8 +41,7 @@ def write(path: Path, frozen: Frozen, arch: Architecture, version: str) -> None:
         )
         if name != "pycparser"  # cffi names it, and never imports it at run time
     ]
-    components += _debian_components(frozen, arch)
-    _write(path, "application", frozen.file, version, components)
+    return components + _debian_components(frozen, arch)
 
 
 def write_system(path: Path, image: Path, root: Path, version: str) -> None:

@@ -1,0 +1,217 @@
+"""Builds the container image without a container engine.
+
+The image has two layers: the files that the program needs from Debian, and the frozen program as a
+folder. It has no shell and no package manager. The archive is an OCI image layout, with the
+manifest.json that `docker save` adds, so that old and new engines load it.
+"""
+
+from __future__ import annotations
+
+import datetime
+import gzip
+import hashlib
+import io
+import json
+import os
+import re
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from builders import freezing, inventory, roots
+from builders.architectures import Architecture
+from builders.cache import Cache
+from builders.freezing import Frozen
+
+NAME: Final = "localhost/garage-lite"
+"""With `localhost`, an engine that lacks the image does not look for it in a public registry."""
+USER_ID: Final = 1000
+VOLUME: Final = "/data"
+PROGRAM_DIRECTORY: Final = "/opt/garage-lite-container"
+PORTS: Final = (3901, 3902, 9000, 9001)
+DEBIAN_FILES: Final = {
+    "ca-certificates": r"$^",  # joined into one file by `_system_files`
+    "lego": r"/usr/bin/lego",
+    "libc-bin": r"/usr/lib/locale/C\.utf8/.*",
+    "libc6": r"(/usr)?/lib[^/]*/([^/]+/)?[^/]+\.so[.\d]*",
+    "libgcc-s1": r".*/libgcc_s\.so\.1",
+    "tini": r"/usr/bin/tini",
+    "tzdata": r"/usr/share/zoneinfo/(?!right/|posix/|localtime).*",
+}
+"""The Debian packages, and a pattern for the files that the image takes from each."""
+
+_CERTIFICATES: Final = "/etc/ssl/certs/ca-certificates.crt"
+_PLATFORMS: Final = {
+    "amd64": {"architecture": "amd64"},
+    "arm64": {"architecture": "arm64"},
+    "armhf": {"architecture": "arm", "variant": "v7"},
+}
+_MEDIA_TYPE: Final = "application/vnd.oci.image."
+_SECOND_NS: Final = 1_000_000_000
+
+
+class Link(NamedTuple):
+    target: str
+
+
+class Directory(NamedTuple):
+    mode: int = 0o755
+    owner: int = 0
+
+
+Entry = Path | bytes | Link | Directory
+"""A member of an archive: a file or link to copy, a file's content, a link or a directory."""
+
+
+def build(frozen: Frozen, arch: Architecture, target: Path, cache: Cache | None) -> Path:
+    """Build the image and its SBOM in `target`, and return the path of the archive."""
+    root = freezing.BUILD / arch.debian / "container"
+
+    def unpack() -> None:
+        roots.make_root(root, arch, list(DEBIAN_FILES))
+
+    if cache is None:
+        unpack()
+    else:
+        inputs: list[str | Path] = [roots.mirror(), *DEBIAN_FILES, Path(roots.__file__)]
+        cache.restore_or_make(root, f"container-root-{arch.debian}", inputs, unpack)
+    version = freezing.version()
+    layers = [_system_files(root), _program_files(frozen.directory)]
+    product = target / f"garage-lite-{version}-{arch.debian}.oci.tar"
+    product.write_bytes(archive(layers, arch, version, int(freezing.commit_time())))
+    taken = [
+        (name, each) for name, each, _ in roots.unpacked_packages(root) if name in DEBIAN_FILES
+    ]
+    inventory.write_container(product, frozen, arch, version, taken)
+    return product
+
+
+def _system_files(root: Path) -> dict[str, Entry]:
+    authorities = sorted((root / "usr/share/ca-certificates").rglob("*.crt"))
+    user = f"garage-lite:x:{USER_ID}:{USER_ID}::{VOLUME}:/nonexistent\n"
+    entries: dict[str, Entry] = {
+        "/etc/passwd": f"root:x:0:0::/:/nonexistent\n{user}".encode(),
+        "/etc/group": f"root:x:0:\ngarage-lite:x:{USER_ID}:\n".encode(),
+        "/etc/nsswitch.conf": b"passwd: files\ngroup: files\nhosts: files dns\n",
+        _CERTIFICATES: b"".join(path.read_bytes().rstrip() + b"\n" for path in authorities),
+        "/usr/lib/ssl/cert.pem": Link(_CERTIFICATES),
+        "/tmp": Directory(0o1777),
+        VOLUME: Directory(owner=USER_ID),
+    }
+    for name, _, files in roots.unpacked_packages(root):
+        if name in DEBIAN_FILES:
+            wanted = re.compile(rf"{DEBIAN_FILES[name]}|/usr/share/doc/[^/]+/copyright")
+            entries |= {file: root / file[1:] for file in files if wanted.fullmatch(file)}
+    return entries
+
+
+def _program_files(directory: Path) -> dict[str, Entry]:
+    return {
+        "/usr/bin/garage-lite": Link(f"{PROGRAM_DIRECTORY}/garage-lite"),
+        **{
+            f"{PROGRAM_DIRECTORY}/{path.relative_to(directory)}": path
+            for path in directory.rglob("*")
+            if path.is_symlink() or path.is_file()
+        },
+    }
+
+
+def runtime_settings(version: str) -> dict[str, Any]:
+    """Return the part of the image's configuration that says how to run it."""
+    return {
+        "User": f"{USER_ID}:{USER_ID}",
+        "Env": ["PATH=/usr/bin", "LANG=C.UTF-8", f"GARAGE_LITE_VOLUME={VOLUME}"],
+        # The kernel drops signals to process 1 until it has handlers, so without tini a SIGTERM
+        # during startup would be lost.
+        "Entrypoint": ["/usr/bin/tini", "-s", "--", "garage-lite"],
+        "Cmd": ["server"],
+        "WorkingDir": "/",
+        "Volumes": {VOLUME: {}},
+        "ExposedPorts": {f"{port}/tcp": {} for port in PORTS},
+        "StopSignal": "SIGTERM",
+        "Healthcheck": {
+            "Test": ["CMD", "garage-lite", "health", "--quiet"],
+            "Interval": 30 * _SECOND_NS,
+            "Timeout": 20 * _SECOND_NS,
+            "StartPeriod": 60 * _SECOND_NS,
+            "Retries": 3,
+        },
+        "Labels": {
+            "org.opencontainers.image.title": "Garage Lite",
+            "org.opencontainers.image.version": version,
+        },
+    }
+
+
+def archive(layers: list[dict[str, Entry]], arch: Architecture, version: str, stamp: int) -> bytes:
+    """Return the image as an archive. The same arguments and files give the same bytes."""
+    files: dict[str, Entry] = {"oci-layout": _json({"imageLayoutVersion": "1.0.0"})}
+
+    def add(kind: str, content: bytes) -> dict[str, Any]:
+        blob = {"mediaType": _MEDIA_TYPE + kind, "digest": _digest(content), "size": len(content)}
+        files[_blob_path(blob)] = content
+        return blob
+
+    plain = [_tar(layer, stamp) for layer in layers]
+    packed = [add("layer.v1.tar+gzip", gzip.compress(each, 6, mtime=0)) for each in plain]
+    platform = {"os": "linux", **_PLATFORMS[arch.debian]}
+    created = f"{datetime.datetime.fromtimestamp(stamp, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
+    settings = {
+        **platform,
+        "created": created,
+        "config": runtime_settings(version),
+        "rootfs": {"type": "layers", "diff_ids": [_digest(each) for each in plain]},
+        "history": [{"created": created, "created_by": "packaging/build.py"} for _ in plain],
+    }
+    config = add("config.v1+json", _json(settings))
+    head = {"schemaVersion": 2, "mediaType": f"{_MEDIA_TYPE}manifest.v1+json"}
+    manifest = add("manifest.v1+json", _json({**head, "config": config, "layers": packed}))
+    name = f"{NAME}:{version}"
+    names = {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
+    listed = [{**manifest, "platform": platform, "annotations": names}]
+    files["index.json"] = _json({"schemaVersion": 2, "manifests": listed})
+    paths = [_blob_path(each) for each in packed]
+    files["manifest.json"] = _json(
+        [{"Config": _blob_path(config), "RepoTags": [name], "Layers": paths}]
+    )
+    return _tar(files, stamp)
+
+
+def _tar(entries: Mapping[str, Entry], stamp: int) -> bytes:
+    """Return a tar archive of the entries and their parent directories, sorted by name."""
+    members = {name.lstrip("/"): entry for name, entry in entries.items()}
+    parents = {str(parent) for name in members for parent in Path(name).parents[:-1]}
+    members = {**dict.fromkeys(parents, Directory()), **members}
+    result = io.BytesIO()
+    with tarfile.open(fileobj=result, mode="w") as tar:
+        for name, entry in sorted(members.items()):
+            info, content = tarfile.TarInfo(name), b""
+            info.mtime = stamp
+            if isinstance(entry, Path) and entry.is_symlink():
+                info.type, info.linkname = tarfile.SYMTYPE, os.readlink(entry)
+            elif isinstance(entry, Path):
+                content = entry.read_bytes()
+                info.mode = 0o755 if entry.stat().st_mode & 0o100 else 0o644
+            elif isinstance(entry, Link):
+                info.type, info.linkname = tarfile.SYMTYPE, entry.target
+            elif isinstance(entry, Directory):
+                info.type, info.mode = tarfile.DIRTYPE, entry.mode
+                info.uid = info.gid = entry.owner
+            else:
+                content = entry
+            info.size = len(content)
+            tar.addfile(info, io.BytesIO(content))
+    return result.getvalue()
+
+
+def _blob_path(descriptor: Mapping[str, Any]) -> str:
+    return f"blobs/{descriptor['digest'].replace(':', '/')}"
+
+
+def _digest(content: bytes) -> str:
+    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def _json(value: object) -> bytes:
+    return json.dumps(value, sort_keys=True).encode()

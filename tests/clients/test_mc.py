@@ -1,0 +1,50 @@
+"""Runs the commands of MinIO's client that the manual shows, against a node in a volume."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import shlex
+import subprocess
+from urllib.parse import quote
+
+import pytest
+import yaml
+
+from environment import MINIO_CLIENT
+from tests.clients.conftest import files_of
+from tests.clients.pages import shown
+from tests.process import Key
+from tests.volume_process import VolumeProcess
+
+
+@pytest.mark.skipif(not MINIO_CLIENT.exists(), reason="mc is installed only with micromamba")
+def test_the_commands_of_the_manual(tmp_path, tree):
+    compose = yaml.safe_load(shown("../container", "yaml"))
+    variables = compose["services"]["garage-lite"]["environment"]
+    node = VolumeProcess(tmp_path)
+    node.root_key = Key(variables["MINIO_ROOT_USER"], variables["MINIO_ROOT_PASSWORD"])
+    (tmp_path / "cat.jpeg").write_bytes(b"a cat")
+    holiday = tree.rename(tmp_path / "holiday")
+    expected = {f"holiday/{name}": content for name, content in files_of(holiday).items()}
+    lines = shown("../container", "sh", 3).replace("http://localhost:9000", node.endpoint)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(node.kill)
+        node.start()
+        for line in [*lines.splitlines(), "mc ready box"]:
+            program, *words = shlex.split(line)
+            assert program == "mc"
+            done = subprocess.run(
+                [MINIO_CLIENT, "--config-dir", tmp_path / "mc", *words],
+                cwd=tmp_path,
+                env={"HOME": str(tmp_path), "MC_UPDATE": "off"},
+                capture_output=True,
+                text=True,
+                timeout=120,
+            )
+            assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
+        visitor = http.client.HTTPConnection("127.0.0.1", node.s3_port)
+        cleanup.callback(visitor.close)
+        for name, content in {"cat.jpeg": b"a cat", **expected}.items():
+            visitor.request("GET", quote(f"/photos/{name}"))
+            assert visitor.getresponse().read() == content

@@ -1,0 +1,168 @@
+"""Runs the container image that the part `packages` has built, as the manual's compose file does.
+
+umoci unpacks the image. Its process then runs as an engine would run it: as process 1, with the
+image's user and environment, a read-only root and a network of its own.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shlex
+import signal
+import subprocess
+import tarfile
+import time
+from pathlib import Path
+
+import pytest
+import yaml
+
+import environment
+from builders import container, freezing
+from garage_lite.updates.program import CONTAINER_DIRECTORY
+from tests.clients.conftest import need
+from tests.clients.pages import shown
+from tests.process import READY_SECONDS_MAX
+
+IMAGE = environment.ROOT / "dist" / f"garage-lite-{freezing.version()}-amd64.oci.tar"
+SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]
+S3_PORT, CONSOLE_PORT = (mapping.rpartition(":")[2] for mapping in SERVICE["ports"])
+(MOUNT_POINT,) = (mapping.partition(":")[2] for mapping in SERVICE["volumes"])
+MOUNTS = """\
+set -e
+ip link set lo up
+mount --bind -o ro {root} {root}
+mount --bind {volume} {root}{mount_point}
+mount -t proc proc {root}/proc
+mount -t tmpfs tmpfs {root}/dev
+mknod -m 666 {root}/dev/null c 1 3
+exec "$@"
+"""
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory):
+    """Provide the unpacked root and the image's settings."""
+    need("umoci")
+    if not IMAGE.exists():
+        stop = pytest.fail if os.environ.get("CI") else pytest.skip
+        stop(f"{IMAGE.name} is not built: run `packaging/bootstrap.py test --long packages`")
+    directory = tmp_path_factory.mktemp("image")
+    subprocess.run(["tar", "-xf", IMAGE, "-C", directory], check=True)
+    unpack = ["umoci", "unpack", "--image", f"{directory}:{SERVICE['image']}", directory / "bundle"]
+    subprocess.run(unpack, check=True)
+    root = directory / "bundle" / "rootfs"
+    for name in ("proc", "dev"):
+        (root / name).mkdir()
+    (docker,) = json.loads((directory / "manifest.json").read_text())
+    assert docker["RepoTags"] == [SERVICE["image"]]
+    assert all(tarfile.is_tarfile(directory / layer) for layer in docker["Layers"])
+    return root, json.loads((directory / docker["Config"]).read_text())["config"]
+
+
+class Container:
+    def __init__(self, image, directory):
+        self.root, self.settings = image
+        self.volume, self.log = directory / "volume", directory / "log"
+        subprocess.run(["cp", "-a", f"{self.root}{MOUNT_POINT}", self.volume], check=True)
+        self.process = None
+
+    def _inside(self, *command):
+        given = [f"{name}={value}" for name, value in SERVICE["environment"].items()]
+        user = f"--userspec={self.settings['User']}"
+        variables = [*self.settings["Env"], *given]
+        return ["env", "-i", *variables, "/usr/sbin/chroot", user, self.root, *command]
+
+    def launch(self, *arguments):
+        places = {"root": self.root, "volume": self.volume, "mount_point": MOUNT_POINT}
+        script = MOUNTS.format(**{name: shlex.quote(str(path)) for name, path in places.items()})
+        command = self._inside(*self.settings["Entrypoint"], *(arguments or self.settings["Cmd"]))
+        isolated = ["unshare", "--net", "--mount", "--pid", "--kill-child", "sh", "-c", script, "-"]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen([*isolated, *command], stdout=log, stderr=log)
+
+    def start(self, *arguments):
+        self.log.write_text("")
+        self.launch(*arguments)
+        deadline = time.monotonic() + READY_SECONDS_MAX
+        while "is ready" not in self.log.read_text():
+            assert self.process.poll() is None and time.monotonic() < deadline, self.log.read_text()
+            time.sleep(0.05)
+
+    @property
+    def first_process(self):
+        pid = self.process.pid
+        return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
+
+    def _enter(self, *command):
+        entered = ["nsenter", f"--target={self.first_process}", "--net", "--mount", "--pid"]
+        done = subprocess.run([*entered, *command], capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def execute(self, *command):
+        """Like `docker exec`."""
+        return self._enter(*self._inside(*command))
+
+    def curl(self, port, path, *options):
+        url = f"http://127.0.0.1:{port}{path}"
+        return self._enter("curl", "-sS", "--noproxy", "*", "--fail-with-body", *options, url)
+
+    def s3(self, path, *options):
+        key = "{MINIO_ROOT_USER}:{MINIO_ROOT_PASSWORD}".format(**SERVICE["environment"])
+        signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", key)
+        payload = ("-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
+        return self.curl(S3_PORT, path, *signing, *payload, *options)
+
+    def stop(self):
+        os.kill(self.first_process, signal.SIGTERM)
+        return self.process.wait(READY_SECONDS_MAX)
+
+
+@pytest.fixture
+def box(image, tmp_path):
+    made = Container(image, tmp_path)
+    yield made
+    if made.process is not None:
+        with contextlib.suppress(ProcessLookupError):
+            made.process.kill()
+        made.process.wait()
+
+
+def test_it_serves_stops_and_keeps_its_data(box):
+    assert list(box.settings["Volumes"]) == [MOUNT_POINT]
+    assert {f"{S3_PORT}/tcp", f"{CONSOLE_PORT}/tcp"} <= set(box.settings["ExposedPorts"])
+    box.start()
+    kind, *check = box.settings["Healthcheck"]["Test"]
+    assert kind == "CMD" and box.execute(*check) == ""
+    assert "HEALTHY NODES" in box.execute("garage-lite", "status")
+    assert box.curl(S3_PORT, "/minio/health/ready") == ""
+    box.s3("/photos", "-X", "PUT")
+    box.s3("/photos/cat", "-X", "PUT", "--data-binary", "x" * 10_000)
+    assert box.execute("garage-lite", "setup-code").strip()
+    assert 'name="code"' in box.curl(CONSOLE_PORT, "/", "--location")
+    assert "lego version" in box.execute("lego", "--version")
+    assert box.stop() == 0 and "Stopped" in box.log.read_text()
+    assert {path.stat().st_uid for path in box.volume.rglob("*")} == {container.USER_ID}
+
+    box.start("server", "/data", "--console-address", ":9090")
+    assert box.s3("/photos/cat") == "x" * 10_000
+    assert 'name="code"' in box.curl(9090, "/", "--location")
+    assert box.stop() == 0
+
+
+def test_a_volume_of_another_user_gets_advice(box):
+    os.chown(box.volume, 0, 0)
+    box.launch()
+    assert box.process.wait(READY_SECONDS_MAX) == 1
+    assert "chown -R 1000:1000" in box.log.read_text()
+    assert not list(box.volume.iterdir())
+
+
+def test_it_has_certificates_and_knows_that_it_is_a_container(image):
+    root, _ = image
+    bundle = root / os.readlink(root / "usr/lib/ssl/cert.pem").lstrip("/")
+    assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
+    assert os.readlink(root / "usr/bin/garage-lite") == f"{CONTAINER_DIRECTORY}/garage-lite"
