@@ -89,6 +89,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
         "tests/cli/test_access.py",
+        "tests/cli/test_volume.py::test_a_node_that_lost_its_metadata_begins_no_new_cluster",
         "tests/cli/test_volume.py::test_the_root_key_across_restarts",
         "tests/fuzz/test_fuzz.py::test_a_seeded_search_finds_nothing",
         "tests/cli/export/test_disks.py",
@@ -97,6 +98,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/test_bucket_restore.py::test_a_real_node_goes_back_in_time",
         "tests/cli/export/test_running_node.py",
         "tests/core/store/listing/test_prefix_skip.py::test_pages_of_versions_are_those_of_all_rows",
+        "tests/web/s3/test_probes.py",
         "tests/web/s3/test_small_disk.py",
     ),
     "applications": (

@@ -20,22 +20,31 @@ log = logging.getLogger("garage_lite.defaults")
 
 ROOT_KEY_NAME: Final = "MINIO_ROOT_USER"
 """The name by which a later start recognizes the keys that came from the environment."""
+NEW_CLUSTER_MARK: Final = "new-cluster"
+"""A file in the metadata directory, from the creation of the RPC secret until the first layout.
+Without it, a missing layout may mean lost metadata, and the node must wait for its peers."""
 
 
 @dataclass(frozen=True, slots=True)
 class FirstStart:
-    alone: bool
-    """Whether the node began a cluster of its own, so that no other node will give it a role."""
+    single_node: bool
+    """Whether the user asked for a layout of this node alone, in case it has none."""
     root_key: tuple[str, str] | None = field(repr=False)
     """The id and secret from MINIO_ROOT_USER and MINIO_ROOT_PASSWORD."""
 
     async def set_up(self, node: Node) -> None:
         """Raises ConfigError if the root key has another secret, or Unavailable."""
-        if self.alone and not node.layout.history.current.number:
-            path = node.config.data_dir[0].path
-            capacity = await asyncio.to_thread(node.platform.files.total_bytes, path)
+        config, files = node.config, node.platform.files
+        mark = f"{config.metadata_dir}/{NEW_CLUSTER_MARK}"
+        is_new = await asyncio.to_thread(files.exists, mark)
+        alone = self.single_node or (is_new and not config.bootstrap_peers)
+        if alone and not node.layout.history.current.number:
+            capacity = await asyncio.to_thread(files.total_bytes, config.data_dir[0].path)
             await node.layout.stage({node.key.node: NodeRole(SINGLE_NODE_ZONE, capacity, ())}, None)
             await node.layout.apply(1)
+        if is_new:
+            await asyncio.to_thread(files.remove, mark)
+            await asyncio.to_thread(files.sync_directory, config.metadata_dir)
         if self.root_key is not None:
             await ensure_root_key(node, *self.root_key)
 

@@ -140,6 +140,7 @@ def test_server(
         "single_node": False,
         "default_bucket": None,
         "default_access_key": None,
+        "set_up": None,
     }
     assert main(["server"]) == 7
     config, options = started[-1]
@@ -159,6 +160,7 @@ def test_server(
         "single_node": True,
         "default_bucket": "b",
         "default_access_key": ("GKx", "s"),
+        "set_up": None,
     }
     assert main(["-c", file, "server", "--default-access-key"]) == 7
     assert started[-1][1]["default_bucket"] is None

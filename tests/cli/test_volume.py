@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 
 import pytest
 
@@ -94,3 +95,17 @@ def test_the_root_key_across_restarts(tmp_path):
         node.stop()
     assert "the access key admin was deleted" in node.log.read_text()
     assert second.secret_key not in node.log.read_text()
+
+
+def test_a_node_that_lost_its_metadata_begins_no_new_cluster(tmp_path):
+    """It may have peers, so it must not acknowledge writes as an empty single node."""
+    node = VolumeProcess(tmp_path)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(node.kill)
+        node.start()
+        assert "layout version: 1" in node.cli("layout", "show")
+        node.stop()
+        shutil.rmtree(node.volume / "meta" / "metalog")
+        shutil.rmtree(node.volume / "data")
+        node.start()
+        assert "layout version: 0" in node.cli("layout", "show")

@@ -10,15 +10,15 @@ from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, find_config_file, load
-from garage_lite.config.joined import joined_path, write_joined
-from garage_lite.config.secret_files import RPC_SECRET_BYTES, read_secret
+from garage_lite.config.joined import write_joined
+from garage_lite.config.secret_files import RPC_SECRET_BYTES, read_secret, write_secret
 from garage_lite.config.volume import CONFIG_NAME, foreign_names, prepare_volume
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import ConfigError, InvalidArgument
 from garage_lite.core.store.catalog.names import check_access_key, weak_key_warning
 from garage_lite.core.wire.address import TcpAddress, parse_tcp_address
 from garage_lite.server.default_bucket import SetUp
-from garage_lite.server.first_start import FirstStart
+from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
 from garage_lite.system import SystemEntropy
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 
@@ -52,9 +52,8 @@ def open_volume(context: Context) -> tuple[Config, SetUp]:
             "The console has no password yet. To set one, open it and enter the code that"
             " `garage-lite setup-code` prints"
         )
-    began_cluster = os.path.exists(joined_path(config.metadata_dir)) and not config.bootstrap_peers
-    alone = began_cluster or (context.values["single_node"] and config.replication_factor is None)
-    return config, FirstStart(alone, root_key).set_up
+    single_node = context.values["single_node"] and config.replication_factor is None
+    return config, FirstStart(single_node, root_key).set_up
 
 
 def _configuration(context: Context) -> Config:
@@ -78,6 +77,7 @@ def _configuration(context: Context) -> Config:
     config = load(path, context.flags)
     if config.rpc_secret is None and config.replication_factor in (None, 1):
         with locked(config.metadata_dir):
+            write_secret(os.path.join(config.metadata_dir, NEW_CLUSTER_MARK), "")
             secret = SystemEntropy().token(RPC_SECRET_BYTES).hex()
             write_joined(config.metadata_dir, secret, "explicit", ())
         config = load(path, context.flags)
