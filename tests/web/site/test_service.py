@@ -309,7 +309,7 @@ async def test_names_of_a_key_are_no_domains(w: SiteWorld) -> None:
     "head",
     [
         b"GET / HTTP/1.1\r\n",
-        b"GET / HTTP/1.1\r\nHost: blog\r\nHost: blog\r\n",
+        b"GET / HTTP/1.1\r\nHost: blog\r\nHost: other\r\n",
         b"GET / HTTP/1.1\r\nHost: other\r\nHost: blog\r\n",
         b"GET / HTTP/1.1\r\nHost: user@blog\r\n",
         b"GET / HTTP/1.1\r\nHost: blog, other\r\n",
