@@ -10,6 +10,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
     domain_grammar         its entries for the domain and HTTPS
     notification_grammar   its entries for event notifications
     import_grammar       its entries for importing buckets
+    mirror_grammar         its entries for mirrors
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output
     remote/        commands that call a running node's Admin API

@@ -12,6 +12,7 @@ from garage_lite.cli.access_grammar import ACCESS
 from garage_lite.cli.domain_grammar import DOMAIN
 from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.import_grammar import IMPORTS
+from garage_lite.cli.mirror_grammar import MIRRORS
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.protection_grammar import PROTECTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
@@ -702,6 +703,7 @@ COMMANDS: Final[Commands] = {
         TOKENS,
         NOTIFICATIONS,
         IMPORTS,
+        MIRRORS,
         DOMAIN,
         _REPAIRS,
     )

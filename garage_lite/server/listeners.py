@@ -29,6 +29,7 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.logs import batching_handler
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context, import_loader
+from garage_lite.server.mirrors import mirror_loader
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
@@ -85,8 +86,8 @@ async def open_listeners(
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
     https = HttpsFeature(partial(_start_https, node, admin, console_listeners, opened))
-    imports = import_loader(node)
-    admin = replace(admin, https=https, backups=backups, imports=imports)
+    imports, mirrors = import_loader(node), mirror_loader(node, mesh, admin)
+    admin = replace(admin, https=https, backups=backups, imports=imports, mirrors=mirrors)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = remote.SourceServer(backups, node.platform.entropy)
@@ -120,6 +121,7 @@ async def open_listeners(
                 console_listeners.listen(address, certificates.get(name))
             )
         await _wait_for_quorum(admin, mesh)
+        await stop.enter_async_context(mirrors)
         await _open_client_listeners(stop, node, admin, certificates, measured, spans, https)
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:

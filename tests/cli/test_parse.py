@@ -30,6 +30,7 @@ worker list/info/get/set
 block list-errors/info/retry-now/purge
 meta snapshot/compact
 notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status
+mirror add/set/run/status/remove
 domain status/set/renew/remove/providers
 backup create/verify/restore/schedule/run/status
 """

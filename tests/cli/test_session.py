@@ -45,6 +45,10 @@ ELSEWHERE = {
     **dict.fromkeys(
         ("bucket policy", "bucket block-public-access", "bucket object-acls"), "test_access.py"
     ),
+    **dict.fromkeys(
+        (" ".join(path) for path in COMMANDS if path[0] == "mirror"),
+        "test_mirror.py, with two nodes",
+    ),
     "export": "tests/cli/export",
     **dict.fromkeys(
         (f"bucket {verb}" for verb in ("object-lock", "vault", "grant-prefix", "remove-preset")),

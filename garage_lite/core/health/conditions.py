@@ -49,6 +49,7 @@ class ConditionKind(Enum):
     """This node lacks blocks that it should store, and could not fetch them."""
     BACKUP_FAILED = "backup_failed"
     BACKUP_OVERDUE = "backup_overdue"
+    MIRROR_BEHIND = "mirror_behind"
     HTTPS_FAILED = "https_failed"
     NOTIFICATIONS_LATE = "notifications_late"
     NOTIFICATIONS_DROPPED = "notifications_dropped"
@@ -160,6 +161,8 @@ class Observations:
     """The name of each certificate that has failed, or "" for the HTTPS port, with the reason."""
     overdue_backup: str | None = None
     """The folder of the scheduled backup, if that is overdue."""
+    mirrors_behind: tuple[tuple[str, str], ...] = ()
+    """The name of each mirror that is behind, and the reason."""
     notification_lags: tuple[tuple[str, int], ...] = ()
     """Each target that has queued events, and the age of its oldest one in seconds."""
     dropped_notifications: int = 0
@@ -261,6 +264,10 @@ def _local_conditions(
     for certificate, reason in observed.https_errors:
         detail = {**name, "certificate": certificate, "reason": reason}
         yield HealthCondition(ConditionKind.HTTPS_FAILED, me, detail)
+    if observed.mirrors_behind:
+        names, reasons = zip(*observed.mirrors_behind, strict=True)
+        detail = {**name, "targets": ", ".join(names), "reason": reasons[0][:300]}
+        yield HealthCondition(ConditionKind.MIRROR_BEHIND, me, detail)
     yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:
         yield HealthCondition(

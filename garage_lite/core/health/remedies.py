@@ -146,6 +146,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("add_node")
         case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
             yield RemedyAction("check_backup")
+        case ConditionKind.MIRROR_BEHIND:
+            yield RemedyAction("check_mirror")
         case ConditionKind.HTTPS_FAILED:
             yield RemedyAction("check_domain")
         case ConditionKind.LIMIT_NEAR | ConditionKind.LIMIT_REACHED:

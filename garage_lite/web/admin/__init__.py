@@ -19,5 +19,6 @@ page and the manual.
     handlers/      operations on the cluster, nodes, buckets, keys and tokens
     health/        health monitoring, events, alerts and recovery kits
     notifications/ targets and rules of event notifications, and their delivery over HTTP
+    mirrors/       operations on mirrors to other S3 servers
     static/        the OpenAPI document, as JSON
 """

@@ -350,6 +350,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         "Whether the scheduled backup failed or is overdue",
         int(is_late),
     )
+    _mirrors(page, context)
     _budgets(page, context)
     page.gauges(
         "garage_lite_clock_skew_seconds",
@@ -383,6 +384,26 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
             for share, of in shares.items()
         ]
         page.gauges(f"garage_lite_{name}", info, samples)
+
+
+def _mirrors(page: Exposition, context: AdminContext) -> None:
+    loaded = context.mirrors.loaded if context.mirrors else None
+    records = {name: each.record for name, each in loaded.by_name.items()} if loaded else {}
+    behind = dict(context.mirrors.behind()) if context.mirrors else {}
+    now_ms = context.now_ms()
+
+    def add(name: str, info: str, values: Mapping[str, int]) -> None:
+        samples = [({"mirror": each}, values[each]) for each in sorted(values)]
+        page.samples(f"garage_lite_{name}", info, "gauge", samples)
+
+    flags = {name: int(name in behind) for name in (*records, *behind)}
+    good = {name: (each.good_ms or 0) // 1000 for name, each in records.items()}
+    lags = {name: each.lag_s(now_ms) for name, each in records.items()}
+    failed = {name: each.failed_runs for name, each in records.items()}
+    add("mirror_behind", "Whether the mirror is behind", flags)
+    add("mirror_last_success_timestamp_seconds", "Start of the last complete run, or 0", good)
+    add("mirror_lag_seconds", "Age of the copy on the other server", lags)
+    add("mirror_failed_runs", "Failed runs since the last complete one", failed)
 
 
 def _notifications(page: Exposition, context: AdminContext) -> None:

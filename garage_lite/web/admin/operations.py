@@ -47,6 +47,7 @@ from garage_lite.web.admin.health import (
     reports,
 )
 from garage_lite.web.admin.health import network as health_network
+from garage_lite.web.admin.mirrors import operations as mirrors
 from garage_lite.web.admin.notifications import rules as notification_rules
 from garage_lite.web.admin.notifications import targets as notification_targets
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -150,6 +151,11 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetBackupSchedule": _post(backups.set_schedule),
     "StartBackup": _post(backups.start, body=BodyForm.NONE),
     "VerifyBackup": _post(backups.verify, body=BodyForm.NONE),
+    "ListMirrors": AdminOperation(mirrors.list_mirrors),
+    "CreateMirror": _post(mirrors.create_mirror),
+    "UpdateMirror": _post(mirrors.update_mirror),
+    "StartMirror": _post(mirrors.start_mirror),
+    "DeleteMirror": _post(mirrors.delete_mirror),
     "GetHttpsStatus": AdminOperation(https.get_status),
     "SetHttpsSettings": _post(https.set_settings),
     "DeleteHttpsSettings": _post(https.delete_settings, body=BodyForm.NONE),

@@ -172,6 +172,8 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
     without_door |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
+    # see tests/cli/test_mirror.py
+    without_door |= {"ListMirrors", "CreateMirror", "UpdateMirror", "StartMirror", "DeleteMirror"}
     # see tests/web/https
     without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
     without_door |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}

@@ -18,6 +18,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from typing import Any
 
+from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Admission, Removed, StateStore
@@ -129,6 +130,12 @@ class Mesh:
     def publish_zones(self, zones: Callable[[], list[str]]) -> None:
         """Include `zones()` in the preview that an invited node gets."""
         self._join_server.zones = zones
+
+    @property
+    def uplink_bucket(self) -> TokenBucket:
+        """The bucket of `set_rate_limit`, for other senders that share the limit. It runs on the
+        event loop's time."""
+        return self._links.uplink.bucket
 
     def set_rate_limit(self, rate: Callable[[], int]) -> None:
         """Limit the total send rate to all peers to `rate()` bytes per second. 0 means

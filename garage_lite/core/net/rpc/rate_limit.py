@@ -34,7 +34,7 @@ class UplinkLimiter:
         self.rate: Callable[[], int] = lambda: 0
         """Function that returns the current limit in bytes per second; 0 means unlimited."""
         self._time = asyncio.get_running_loop().time
-        self._bucket = TokenBucket()
+        self.bucket = TokenBucket()
         self._waiting: dict[SendQueue, tuple[Link, Callable[[], None]]] = {}
         """Send queues with pending data. Queues of the same priority are served round-robin."""
         self._timer: asyncio.TimerHandle | None = None
@@ -57,7 +57,7 @@ class UplinkLimiter:
     def _send_ready(self) -> None:
         while self._waiting:
             rate = self.rate()
-            wait_us = self._bucket.wait_us(rate, int(self._time() * 1_000_000))
+            wait_us = self.bucket.wait_us(rate, int(self._time() * 1_000_000))
             outbox = min(self._waiting, key=lambda waiting: waiting.level)
             if wait_us and outbox.level > URGENT:
                 self._resume_after(wait_us / 1_000_000)
@@ -70,7 +70,7 @@ class UplinkLimiter:
             )
             body = outbox.next_body(most, outbox.level)
             if body:
-                self._bucket.spend(len(body))
+                self.bucket.spend(len(body))
                 link.send(body)
                 sent()
             if not outbox.is_empty:

@@ -97,6 +97,7 @@ async def observe(context: AdminContext) -> Observations:
         backup_error=backups.failure.message if backups.failure else None,
         https_errors=() if context.https is None else context.https.problems(),
         overdue_backup=backups.overdue_folder(context.now_ms()),
+        mirrors_behind=tuple(context.mirrors.behind()) if context.mirrors else (),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,
         unsaved_keys=tuple(key.record.id for key in keys if key.is_only_copy),

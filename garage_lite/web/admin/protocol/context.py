@@ -29,6 +29,7 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.https.feature import HttpsFeature
 from garage_lite.web.transfer.importing.loader import ImportLoader
+from garage_lite.web.transfer.mirror.loader import MirrorLoader
 
 
 class DiskSpace(NamedTuple):
@@ -137,6 +138,7 @@ class AdminContext(StoreContext):
     """None if the node does not run as a process."""
     imports: ImportLoader | None = None
     """None if the node does not run as a process."""
+    mirrors: MirrorLoader | None = None
 
     @property
     def up(self) -> frozenset[NodeId]:

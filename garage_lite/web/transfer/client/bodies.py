@@ -11,6 +11,7 @@ from aiohttp.abc import AbstractStreamWriter
 
 from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.ports import Buffer
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.web.transfer.client.errors import Stalled, Truncated, Unreachable
 
 WRITE_BYTES: Final = 128 * 1024
@@ -31,7 +32,9 @@ class Upload(aiohttp.Payload):
         self._size = self._length = length
         self._host = host
         self._stall_s = stall_s
-        self._started = False
+        self._sender: asyncio.Task[object] | None = None
+        self._stopped = False
+        self._is_sent = False
         self.failure: Exception | None = None
         """Why sending ended. aiohttp reports every such error as a connection error."""
 
@@ -39,11 +42,11 @@ class Upload(aiohttp.Payload):
         raise TypeError("a streamed body has no text")
 
     async def write(self, writer: AbstractStreamWriter) -> None:
-        if self._started:
+        if self._sender is not None or self._stopped:
             # aiohttp repeats a PUT whose connection broke, but the chunks are used up.
             self.failure = self.failure or Unreachable(f"{self._host} closed the connection.")
             raise self.failure
-        self._started = True
+        self._sender = asyncio.current_task()
         async for piece in self._pieces():
             try:
                 async with asyncio.timeout(self._stall_s):
@@ -51,6 +54,12 @@ class Upload(aiohttp.Payload):
             except TimeoutError:
                 self.failure = Stalled(f"{self._host} stopped accepting data.")
                 raise self.failure from None
+
+    async def stop(self) -> None:
+        """Stop sending, since the server may respond early. The chunks are unused on return."""
+        self._stopped = True
+        if self._sender is not asyncio.current_task() and not self._is_sent:
+            await cancel_and_wait(self._sender)
 
     async def _pieces(self) -> AsyncIterator[bytes]:
         """Yield the content, and its end only after the chunks have ended without an error."""
@@ -72,6 +81,7 @@ class Upload(aiohttp.Payload):
         except Exception as error:
             self.failure = error
             raise
+        self._is_sent = True
         yield last
 
 

@@ -15,6 +15,7 @@ from collections.abc import AsyncIterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
+from io import BytesIO
 from typing import Final, NamedTuple
 
 import aiohttp
@@ -214,9 +215,10 @@ class Connection:
     async def _send(self, request: Request, route: _Route) -> aiohttp.ClientResponse:
         host, path = self._endpoint.locate(request.bucket, request.key, *route)
         query = query_string(request.query)
-        data: bytes | Upload
+        data: BytesIO | Upload | None
         if isinstance(request.body, bytes):
-            data, payload_hash = request.body, sha256(request.body).hexdigest()
+            data = BytesIO(request.body) if request.body else None
+            payload_hash = sha256(request.body).hexdigest()
         else:
             data = Upload(request.body, request.length, self._host, self._stall_s)
             payload_hash = UNSIGNED_PAYLOAD
@@ -233,13 +235,16 @@ class Connection:
         )
         try:
             return await self._session.request(
-                request.method, url, headers=headers, data=data or None, allow_redirects=False
+                request.method, url, headers=headers, data=data, allow_redirects=False
             )
         except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
             if isinstance(data, Upload) and data.failure is not None:
                 raise data.failure from None
             # aiohttp's errors hold the request's headers, so they are not chained.
             raise connection_error(host, error) from None
+        finally:
+            if isinstance(data, Upload):
+                await data.stop()
 
     def _error(
         self, response: aiohttp.ClientResponse, fields: dict[str, str] | None

@@ -12,7 +12,14 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections import deque
-from collections.abc import AsyncIterable, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import asynccontextmanager, contextmanager
 from hashlib import md5
 from typing import Final, NamedTuple, Self
@@ -141,7 +148,7 @@ class S3Client:
 
     async def list_objects(
         self, bucket: str, prefix: str = "", start_after: str = "", *, any_order: bool = False
-    ) -> AsyncIterator[list[Listed]]:
+    ) -> AsyncGenerator[list[Listed], None]:
         """Yield non-empty pages of the keys after `start_after`, in UTF-8 byte order, each once.
 
         Entries that the server repeats from the previous page are dropped. Raises BadListing if
@@ -254,6 +261,14 @@ class S3Client:
 
     # --- buckets
 
+    async def probe(self, bucket: str, prefix: str) -> Mapping[str, str]:
+        """Check that the keys under `prefix` can be listed, and return the response's headers."""
+        query = _given({"prefix": prefix, "max-keys": "1", "encoding-type": "url"})
+        reply = await self._connection.fetch(Request("GET", bucket, query=query))
+        with self._parsing():
+            documents.document(reply.body, "ListBucketResult")
+        return reply.headers
+
     async def create_bucket(self, bucket: str) -> None:
         """Create a bucket in the server's region. It may already belong to this key."""
         try:
@@ -364,11 +379,15 @@ class S3Client:
     async def put(
         self, bucket: str, key: str, body: Body, length: int, headers: Mapping[str, str]
     ) -> str:
-        """Store an object and return its ETag. An error of `body` is raised unchanged."""
+        """Store an object and return its ETag. A generator is closed, and its error passed on."""
         return await self._upload(Request("PUT", bucket, key, {}, headers, body, length))
 
     async def _upload(self, request: Request) -> str:
-        reply = await self._connection.fetch(request)
+        try:
+            reply = await self._connection.fetch(request)
+        finally:
+            if isinstance(request.body, AsyncGenerator):
+                await request.body.aclose()
         if not (etag := Head(reply.headers).etag):
             raise errors.NotS3(f"{self.endpoint.host} did not confirm an upload with an ETag.")
         return etag
@@ -382,11 +401,18 @@ class S3Client:
         return upload_id
 
     async def put_part(
-        self, bucket: str, key: str, upload_id: str, number: int, body: Body, length: int
+        self,
+        bucket: str,
+        key: str,
+        upload_id: str,
+        number: int,
+        body: Body,
+        length: int,
+        headers: Mapping[str, str] | None = None,
     ) -> str:
         """Store a part and return its ETag."""
         query = {"uploadId": upload_id, "partNumber": str(number)}
-        return await self._upload(Request("PUT", bucket, key, query, {}, body, length))
+        return await self._upload(Request("PUT", bucket, key, query, headers or {}, body, length))
 
     async def complete_upload(
         self, bucket: str, key: str, upload_id: str, etags: Sequence[str]

@@ -42,6 +42,10 @@ class JobFiles:
     async def remove(self, name: str) -> None:
         await self._change(lambda: self._remove(name + _SUFFIX))
 
+    async def flush(self) -> None:
+        """Wait for the changes whose callers were canceled."""
+        await self._change(lambda: None)
+
     async def _change(self, change: Callable[[], None]) -> None:
         async def in_turn() -> None:
             async with self._lock:

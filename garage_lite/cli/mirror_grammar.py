@@ -1,0 +1,65 @@
+"""The `mirror` commands. See grammar.py."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.cli.shell.command import Positional, command, flag, value_option
+
+_NAME: Final = Positional("NAME", "Name of the mirror")
+_OPTIONS: Final = (
+    value_option("--every", "DURATION", "Time between runs, such as 15min or 1d [1h]"),
+    flag("--delete", "Delete all objects there that the bucket does not have"),
+    value_option(
+        "--bandwidth", "LIMIT", 'Bytes a second, such as 2M or "2M 08:00-23:00" [0: none]'
+    ),
+    value_option(
+        "--alert-after", "DURATION", "Age of the copy that raises an alert [0: automatic]"
+    ),
+    value_option("--region", "REGION", "Region of the server [detected]"),
+    value_option("--addressing", "STYLE", "auto, path or virtual [auto]"),
+    value_option("--ca-cert", "FILE", "PEM certificate of the server's private CA", kind="file"),
+)
+
+MIRRORS: Final = (
+    command(
+        "mirror add",
+        "Copy a bucket to another S3 server on a schedule",
+        Positional("BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"),
+        Positional(
+            "URL",
+            "https://SERVER[/BUCKET[/PREFIX]]. Its key comes from MIRROR_ACCESS_KEY_ID and"
+            " MIRROR_SECRET_ACCESS_KEY, or from a prompt",
+        ),
+        value_option("--name", "NAME", "Name of the mirror [the bucket's]"),
+        *_OPTIONS,
+        run="remote.transfer.mirror:add",
+    ),
+    command(
+        "mirror set",
+        "Change, pause or resume a mirror",
+        _NAME,
+        *_OPTIONS,
+        flag("--no-delete", "Keep objects there that were deleted here"),
+        flag("--credentials", "Replace the key, from the environment or a prompt"),
+        flag("--pause", "Stop copying"),
+        flag("--resume", "Continue copying"),
+        run="remote.transfer.mirror:change",
+    ),
+    command(
+        "mirror run", "Run a mirror now and wait for it", _NAME, run="remote.transfer.mirror:run"
+    ),
+    command(
+        "mirror status",
+        "Show this node's mirrors, or the report of one",
+        Positional("NAME", "Name of a mirror", required=False),
+        run="remote.transfer.mirror:status",
+    ),
+    command(
+        "mirror remove",
+        "Stop a mirror for good, and leave its copy on the server",
+        flag("--yes", "Confirm the removal"),
+        _NAME,
+        run="remote.transfer.mirror:remove",
+    ),
+)

@@ -1,0 +1,260 @@
+"""The `mirror` commands."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.run import with_node
+from garage_lite.cli.shell.tables import Row, age, format_time, print_table
+from garage_lite.cli.shell.terminal import print_error, print_warning, printable
+from garage_lite.units import format_size, parse_duration_ms
+
+POLL_SECONDS: Final = 0.25
+_CA_BYTES_MAX: Final = 64 * 1024
+_VARIABLES: Final = ("MIRROR_ACCESS_KEY_ID", "MIRROR_SECRET_ACCESS_KEY")
+_WORDS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d", "0": "0s"}
+
+Status = dict[str, Any]
+
+
+def add(context: Context) -> None:
+    """Ask for the key before the event loop starts, so that Ctrl-C interrupts the prompt."""
+    asyncio.run(with_node(partial(_add, _options(context) | _credentials(context)), context))
+
+
+async def _add(options: dict[str, Any], context: Context, api: Api) -> None:
+    values = context.values
+    bucket = await api.call("GetBucketInfo", {"search": values["bucket"]}, named=False)
+    request = {"bucketId": bucket["id"], "url": values["url"], "name": values["name"], **options}
+    mirror = await api.call("CreateMirror", request, named=False)
+    _print_settings(mirror)
+    print(
+        f"\nThe first run has started. Follow it with: garage-lite mirror status {mirror['name']}"
+    )
+    if mirror["url"].startswith("http:"):
+        print_warning("With http://, the objects travel unencrypted.")
+
+
+def change(context: Context) -> None:
+    values = context.values
+    changes = _options(context)
+    for field, on, off in (("delete", "delete", "no_delete"), ("paused", "pause", "resume")):
+        if values[on] and values[off]:
+            raise CommandFailed(f"Give either --{on} or --{off.replace('_', '-')}.")
+        if values[on] or values[off]:
+            changes[field] = values[on]
+    if values["credentials"]:
+        changes |= _credentials(context)
+    if not changes:
+        raise CommandFailed("Nothing to change. See `garage-lite mirror set --help`.")
+    asyncio.run(with_node(partial(_change, changes), context))
+
+
+async def _change(changes: dict[str, Any], context: Context, api: Api) -> None:
+    values = context.values
+    _print_settings(
+        await api.call("UpdateMirror", {"name": values["name"], **changes}, named=False)
+    )
+
+
+def _options(context: Context) -> dict[str, Any]:
+    values = context.values
+    options = {
+        "intervalSeconds": _seconds(values["every"]),
+        "alertAfterSeconds": _seconds(values["alert_after"]),
+        "delete": values["delete"] or None,
+        "caCertificate": _read_certificate(values["ca_cert"]),
+        **{name: values[name] for name in ("bandwidth", "region", "addressing")},
+    }
+    return {name: value for name, value in options.items() if value is not None}
+
+
+def _seconds(text: str | None) -> int | None:
+    try:
+        return None if text is None else parse_duration_ms(_WORDS.get(text, text)) // 1000
+    except ValueError as error:
+        raise CommandFailed(str(error)) from error
+
+
+def _read_certificate(path: str | None) -> str | None:
+    if path is None:
+        return None
+    try:
+        with Path(path).open("rb") as file:
+            content = file.read(_CA_BYTES_MAX + 1)
+    except OSError as error:
+        raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
+    if len(content) > _CA_BYTES_MAX or b"BEGIN CERTIFICATE" not in content:
+        raise CommandFailed(f"{path} is not a PEM certificate of at most 64 KiB.")
+    return content.decode("ascii", "ignore")
+
+
+def _credentials(context: Context) -> dict[str, str]:
+    key_id, secret = (context.environ.get(name, "") for name in _VARIABLES)
+    if not (key_id and secret):
+        if not sys.stdin.isatty():
+            raise CommandFailed(f"Set {' and '.join(_VARIABLES)} to a key of the other server.")
+        try:
+            key_id = key_id or input("Access key ID of the other server: ")
+            secret = secret or getpass.getpass("Secret access key: ")
+        except EOFError:
+            raise CommandFailed("No key was entered.") from None
+    return {"accessKeyId": key_id, "secretAccessKey": secret}
+
+
+async def run(context: Context, api: Api) -> int:
+    """Wait for a run that starts after this command. The exit code is 1 if it fails."""
+    name = context.values["name"]
+    mirror = await api.call("StartMirror", {"name": name}, named=False)
+    earlier = [each["startedAt"] for each in (mirror["progress"], mirror["lastRun"]) if each]
+    line = ProgressLine()
+    try:
+        while mirror["lastRun"] is None or mirror["lastRun"]["startedAt"] in earlier:
+            if mirror["paused"]:
+                raise CommandFailed("The mirror was paused.")
+            line.show(printable(_progress(mirror["progress"])))
+            await asyncio.sleep(POLL_SECONDS)
+            mirror = _named(await api.call("ListMirrors", named=False), name)
+    finally:
+        line.clear()
+    _print_run(mirror["lastRun"])
+    return 1 if mirror["lastRun"]["error"] else 0
+
+
+def _named(listing: dict[str, Any], name: str) -> Status:
+    if name in listing["damaged"]:
+        raise CommandFailed(_damaged(name))
+    found: list[Status] = [each for each in listing["mirrors"] if each["name"] == name]
+    if not found:
+        raise CommandFailed(f"This node has no mirror named {name!r}.")
+    return found[0]
+
+
+def _damaged(name: str) -> str:
+    return f"The file of the mirror {name!r} is damaged. Remove the mirror and add it again."
+
+
+async def status(context: Context, api: Api) -> int:
+    """The exit code is 1 if a mirror is behind or damaged, or its last run failed."""
+    listing = await api.call("ListMirrors", named=False)
+    if (name := context.values["name"]) is not None:
+        mirror = _named(listing, name)
+        _print_settings(mirror)
+        if mirror["progress"]:
+            print(f"\nThis run: {printable(_progress(mirror['progress']))}")
+        if mirror["lastRun"]:
+            print()
+            _print_run(mirror["lastRun"])
+        return int(_has_problem(mirror))
+    rows: list[Row] = [("Name", "Bucket", "Destination", "State", "Last complete run")]
+    rows += [
+        (each["name"], each["bucket"] or "(deleted)", _target(each), _state(each), _good(each))
+        for each in listing["mirrors"]
+    ]
+    if listing["mirrors"]:
+        print_table(rows)
+    elif not listing["damaged"]:
+        print("This node has no mirrors.")
+    for each in listing["mirrors"]:
+        if _has_problem(each) and each["lastRun"] and each["lastRun"]["error"]:
+            print_error(printable(f"{each['name']}: {each['lastRun']['error']}"))
+    for name in listing["damaged"]:
+        print_error(_damaged(name))
+    return int(bool(listing["damaged"]) or any(map(_has_problem, listing["mirrors"])))
+
+
+async def remove(context: Context, api: Api) -> None:
+    if not context.values["yes"]:
+        raise CommandFailed("Add --yes to remove the mirror. Its copy stays on the other server.")
+    result = await api.call("DeleteMirror", {"name": context.values["name"]}, named=False)
+    print("The mirror was removed. Its copy stays on the other server.")
+    for key in result["unfinishedUploads"]:
+        print_warning(f"A multipart upload of {key!r} may be left there. Abort it on that server.")
+
+
+def _has_problem(mirror: Status) -> bool:
+    failed = mirror["lastRun"] and mirror["lastRun"]["error"] and not mirror["paused"]
+    return bool(mirror["isBehind"] or failed)
+
+
+def _target(mirror: Status) -> str:
+    return f"{mirror['url']}/{mirror['remoteBucket']}/{mirror['remotePrefix']}".removesuffix("/")
+
+
+def _state(mirror: Status) -> str:
+    return f"{mirror['state']}, behind" if mirror["isBehind"] else str(mirror["state"])
+
+
+def _good(mirror: Status) -> str:
+    return age(mirror["lagSeconds"]) if mirror["lastGoodAt"] else "never"
+
+
+def _duration(seconds: int) -> str:
+    parts = []
+    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min"), (1, "s")):
+        count, seconds = divmod(seconds, size)
+        parts += [f"{count} {unit}"] if count else []
+    return " ".join(parts[:2]) or "0 s"
+
+
+def _print_settings(mirror: Status) -> None:
+    print_table(
+        [
+            ("Mirror:", mirror["name"]),
+            ("Bucket:", mirror["bucket"] or "(deleted)"),
+            ("Destination:", _target(mirror)),
+            ("Access key ID:", mirror["accessKeyId"]),
+            ("Runs every:", _duration(mirror["intervalSeconds"])),
+            ("Alert after:", _duration(mirror["alertAfterSeconds"])),
+            ("Deletions:", "propagated" if mirror["delete"] else "not propagated"),
+            ("Bandwidth limit:", "none" if mirror["bandwidth"] == "0" else mirror["bandwidth"]),
+            ("State:", _state(mirror)),
+            ("Last complete run:", _good(mirror)),
+            ("Next run:", format_time(mirror["nextRunAt"], "-")),
+        ]
+    )
+
+
+def _progress(progress: Status | None) -> str:
+    if progress is None:
+        return "waiting to start"
+    counts = progress["counts"]
+    if counts["total"] is None:
+        return "counting the objects"
+    parts = [
+        f"{counts['done']} of {counts['total']} objects",
+        f"{format_size(counts['doneBytes'])} of {format_size(counts['totalBytes'])}",
+    ]
+    if progress["bytesPerSecond"] is not None:
+        parts.append(f"{format_size(progress['bytesPerSecond'])}/s")
+    if progress["secondsLeft"] is not None:
+        parts.append(f"{_duration(progress['secondsLeft'])} left")
+    if progress["retrying"]:
+        parts.append(f"retrying: {progress['retrying']}")
+    return ", ".join(parts)
+
+
+def _print_run(last: Status) -> None:
+    counts = last["counts"]
+    print_table(
+        [
+            ("Last run ended:", format_time(last["endedAt"])),
+            ("Copied:", f"{counts['copied']} ({format_size(counts['copiedBytes'])})"),
+            ("Unchanged:", str(counts["unchanged"])),
+            ("Deleted there:", str(counts["deleted"])),
+            ("Failed:", str(counts["failed"] + counts["conflicts"])),
+        ]
+    )
+    for note in last["notes"]:
+        print(printable(f"Note: {note['message']}"))
+    for failure in last["failures"]:
+        print(printable(f"Failed: {failure['key']}: {failure['message']}"))
+    if last["error"]:
+        print_error(printable(last["error"]))

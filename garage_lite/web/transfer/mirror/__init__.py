@@ -1,0 +1,11 @@
+"""Copies buckets of this cluster to other S3 servers on a schedule.
+
+loader       loads the other modules once the node has a mirror
+service      the mirrors of a node: their files, changes and tasks
+record       a mirror's settings and history, its schedule, and when it is behind
+checks       tests a destination before it is used
+source       reads a bucket of this cluster
+destination  compares and writes objects on the other server
+uploads      aborts the multipart uploads that a run left unfinished
+bandwidth    the limits on the send rate
+"""

@@ -1,0 +1,297 @@
+"""A bucket on another S3 server, as the destination of a transfer.
+
+An object is uploaded with its original part sizes, so its ETag is normally the same on both sides
+and the listings show what differs. Where the ETags cannot agree, for example because the server
+encrypts, the copy carries this cluster's ETag in SOURCE_ETAG, and a HEAD request compares that.
+Every upload has a Content-MD5, so the server rejects damaged content.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from base64 import b64encode
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import accumulate, pairwise
+from typing import Final, TypeVar
+from urllib.parse import quote, urlencode
+
+from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.limits import MIB, PART_NUMBER_MAX, PUT_BYTES_MAX
+from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER
+from garage_lite.core.ports import Buffer
+from garage_lite.web.s3.protocol.headers import STORED
+from garage_lite.web.transfer.client import errors
+from garage_lite.web.transfer.client.documents import Head
+from garage_lite.web.transfer.client.s3 import S3Client
+from garage_lite.web.transfer.engine.interfaces import (
+    Entry,
+    FatalError,
+    History,
+    KeyTransfer,
+    ObjectError,
+    Source,
+    TemporaryError,
+    TransferError,
+)
+from garage_lite.web.transfer.mirror.bandwidth import Pacer
+from garage_lite.web.transfer.mirror.record import Record
+from garage_lite.web.transfer.mirror.uploads import Uploads
+
+T = TypeVar("T")
+Span = tuple[int, int]
+
+SOURCE_ETAG: Final = "x-amz-meta-garage-lite-etag"
+PART_BYTES_MIN: Final = 5 * MIB
+"""The smallest part, other than the last, that AWS and MinIO accept."""
+_PART_BYTES: Final = 16 * MIB
+_COMPARED: Final = STORED - {"expires", REDIRECT_LOCATION_HEADER, "x-amz-storage-class"}
+"""Servers reformat or drop the others."""
+_DENIALS_MAX: Final = 32
+_DAMAGED: Final = ("BadDigest", "InvalidDigest")
+_NO_TAGS: Final = "The server does not store object tags, or does not allow this key to use them."
+
+
+def part_spans(size: int, original: Sequence[int] | None) -> list[Span] | None:
+    """Return the byte ranges of an object's parts, or None if it is sent in one request."""
+    if not original and size <= PUT_BYTES_MAX:
+        return None
+    if original and sum(original) == size and min(original[:-1], default=size) >= PART_BYTES_MIN:
+        return list(pairwise(accumulate(original, initial=0)))
+    step = max(_PART_BYTES, -(-size // PART_NUMBER_MAX))
+    return [(start, min(start + step, size)) for start in range(0, size or 1, step)]
+
+
+def _md5(content: bytes = b"") -> hashlib._Hash:
+    return hashlib.md5(content, usedforsecurity=False)
+
+
+def _content_md5(digest: bytes) -> dict[str, str]:
+    return {"content-md5": b64encode(digest).decode()}
+
+
+def _comparable(headers: Mapping[str, str]) -> dict[str, str]:
+    return {
+        name: " ".join(value.split())
+        for name, value in headers.items()
+        if value and name != SOURCE_ETAG and (name in _COMPARED or name.startswith("x-amz-meta-"))
+    }
+
+
+class _OtherEtag(Exception):
+    """The server's ETag is not the predicted one, so the copy needs SOURCE_ETAG."""
+
+
+@dataclass(slots=True)
+class _Copy:
+    """One object on its way."""
+
+    source: Source
+    entry: Entry
+    transfer: KeyTransfer
+    key: str
+    headers: dict[str, str]
+    tags: list[tuple[str, str]]
+
+
+class RemoteDestination:
+    """See `interfaces.Destination`. It lasts for one run."""
+
+    def __init__(self, client: S3Client, record: Record, uploads: Uploads, pacer: Pacer) -> None:
+        self._client = client
+        self._record = record
+        self._bucket = record.settings.remote_bucket
+        self._prefix = record.settings.remote_prefix
+        self._uploads = uploads
+        self._pacer = pacer
+        self._has_tags: bool | None = None
+        self._denials = 0
+
+    @asynccontextmanager
+    async def _translated(self) -> AsyncIterator[None]:
+        """Convert the client's errors for the engine."""
+        try:
+            yield
+        except errors.RemoteError as error:
+            raise self._transfer_error(error) from error
+        except IncompleteBody as error:
+            raise ObjectError(error.message) from error
+
+    def _transfer_error(self, error: errors.RemoteError) -> TransferError:
+        if error.temporary or error.code in _DAMAGED:
+            return TemporaryError(error.message)
+        if type(error) is errors.Denied:  # A policy or a lock may concern only some keys.
+            self._denials += 1
+            return (ObjectError if self._denials < _DENIALS_MAX else FatalError)(error.message)
+        if type(error) in (errors.Refused, errors.Unsupported, errors.Missing, errors.NotS3):
+            return ObjectError(error.message)
+        return FatalError(error.message)
+
+    async def _retry(self, transfer: KeyTransfer, step: Callable[[], Awaitable[T]]) -> T:
+        async def attempt() -> T:
+            async with self._translated():
+                return await step()
+
+        return await transfer.retry(attempt)
+
+    async def listing(self) -> AsyncGenerator[History, None]:
+        async with self._translated():
+            async for page in self._client.list_objects(self._bucket, self._prefix):
+                for each in page:
+                    key = each.key.removeprefix(self._prefix)
+                    if key and each.key.startswith(self._prefix):
+                        yield [Entry(key, each.size, each.etag, each.modified_ms)]
+
+    async def lookup(self, key: str) -> History:
+        async with self._translated():
+            head = await self._head(self._prefix + key)
+        return [Entry(key, head.size or 0, head.etag, head.modified_ms or 0)] if head else ()
+
+    async def _head(self, key: str) -> Head | None:
+        try:
+            return await self._client.head(self._bucket, key)
+        except errors.Missing:
+            return None
+
+    async def delete(self, key: str) -> None:
+        async with self._translated():
+            await self._client.delete(self._bucket, self._prefix + key)
+
+    def is_up_to_date(self, wanted: History, found: History) -> bool:
+        here, there = wanted[0], found[0]
+        same = (here.size, here.etag) == (there.size, there.etag)
+        return same and here.mtime_ms < self._record.compared_ms
+
+    async def store(
+        self, source: Source, wanted: History, found: History, transfer: KeyTransfer
+    ) -> int | None:
+        copy = await transfer.retry(partial(self._prepare, source, wanted[0], transfer))
+        size = copy.entry.size
+        if found and found[0].size == size:
+            head = await self._retry(transfer, partial(self._head, copy.key))
+            if head is not None and self._has_content(copy, head):
+                if copy.entry.mtime_ms < self._record.compared_ms:
+                    return None
+                if _comparable(head.headers) == _comparable(copy.headers):
+                    return (
+                        0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
+                    )
+        spans = part_spans(size, await transfer.retry(partial(source.part_sizes, copy.entry)))
+        send = partial(self._put, copy) if spans is None else partial(self._put_parts, copy, spans)
+        try:
+            await send()
+        except _OtherEtag:
+            self._record.other_etags = True
+            await send()
+        if copy.tags and not self._has_tags:
+            await self._retry(transfer, partial(self._sync_tags, copy))
+        self._denials = 0
+        return size
+
+    async def _prepare(self, source: Source, entry: Entry, transfer: KeyTransfer) -> _Copy:
+        async with source.open(entry, (0, 0)) as content:
+            headers = dict(content.headers)
+        tags = [(tag.key, tag.value) for tag in (await source.details(entry, headers)).tags]
+        # A storage class is only a label here, but there it would change the price or be refused.
+        for name in (SOURCE_ETAG, "x-amz-storage-class"):
+            headers.pop(name, None)
+        return _Copy(source, entry, transfer, self._prefix + entry.key, headers, tags)
+
+    @staticmethod
+    def _has_content(copy: _Copy, head: Head) -> bool:
+        etags = (head.etag, head.headers.get(SOURCE_ETAG))
+        return head.size == copy.entry.size and copy.entry.etag in etags
+
+    async def _sync_tags(self, copy: _Copy) -> bool:
+        """Make the tags equal if the server has tags. Return whether they differed."""
+        if self._has_tags is not False:
+            try:
+                there = await self._client.get_tags(self._bucket, copy.key)
+                if differ := sorted(there) != sorted(copy.tags):
+                    await self._client.put_tags(self._bucket, copy.key, copy.tags)
+            except (errors.Unsupported, errors.Denied, errors.NotS3, errors.ResponseTooLarge):
+                self._has_tags = False
+            else:
+                self._has_tags = self._has_tags or bool(copy.tags) or None
+                return differ
+        if copy.tags:
+            copy.transfer.note(_NO_TAGS)
+        return False
+
+    def _headers(self, copy: _Copy, predicted_etag: str) -> dict[str, str]:
+        headers = dict(copy.headers)
+        if self._record.other_etags or predicted_etag != copy.entry.etag:
+            headers[SOURCE_ETAG] = copy.entry.etag
+        if copy.tags and self._has_tags:  # Until that is known, `_sync_tags` adds them.
+            headers["x-amz-tagging"] = urlencode(copy.tags, quote_via=quote)
+        return headers
+
+    async def _digest(self, copy: _Copy, span: Span) -> bytes:
+        digest = _md5()
+        async with copy.source.open(copy.entry, span) as content:
+            while chunk := await content.read():
+                await asyncio.to_thread(digest.update, chunk)
+        return digest.digest()
+
+    async def _body(self, copy: _Copy, span: Span) -> AsyncGenerator[Buffer, None]:
+        async with copy.source.open(copy.entry, span) as content:
+            while chunk := await content.read():
+                async for piece in self._pacer.pieces(chunk):
+                    copy.transfer.advance(len(piece))
+                    yield piece
+
+    async def _put(self, copy: _Copy) -> None:
+        size = copy.entry.size
+        # The ETag cannot serve as the digest, because an imported one need not be an MD5.
+        digest = await copy.transfer.retry(partial(self._digest, copy, (0, size)))
+        headers = self._headers(copy, digest.hex()) | _content_md5(digest)
+
+        async def attempt() -> str:
+            chunks = self._body(copy, (0, size))
+            return await self._client.put(self._bucket, copy.key, chunks, size, headers)
+
+        if await self._retry(copy.transfer, attempt) != digest.hex() and SOURCE_ETAG not in headers:
+            raise _OtherEtag
+
+    async def _put_parts(self, copy: _Copy, spans: Sequence[Span]) -> None:
+        retry = copy.transfer.retry
+        digests = [await retry(partial(self._digest, copy, span)) for span in spans]
+        predicted = f"{_md5(b''.join(digests)).hexdigest()}-{len(spans)}"
+        headers = self._headers(copy, predicted)
+
+        async def put_part(upload_id: str, index: int) -> str:
+            start, end = spans[index]
+            chunks, md5 = self._body(copy, spans[index]), _content_md5(digests[index])
+            return await self._client.put_part(
+                self._bucket, copy.key, upload_id, index + 1, chunks, end - start, md5
+            )
+
+        async with self._translated(), self._uploads.upload(copy.key, headers) as upload_id:
+            etags = []
+            for index, digest in enumerate(digests):
+                etags.append(await self._retry(copy.transfer, partial(put_part, upload_id, index)))
+                if etags[-1] != digest.hex() and SOURCE_ETAG not in headers:
+                    raise _OtherEtag
+            etag = await self._retry(copy.transfer, partial(self._complete, copy, upload_id, etags))
+        if etag != predicted and SOURCE_ETAG not in headers:
+            raise _OtherEtag
+
+    async def _complete(self, copy: _Copy, upload_id: str, etags: Sequence[str]) -> str:
+        try:
+            return await self._client.complete_upload(self._bucket, copy.key, upload_id, etags)
+        except errors.Missing:
+            # An earlier attempt may have succeeded although its response was lost.
+            head = await self._head(copy.key)
+            if head is None or not self._has_content(copy, head):
+                raise
+            return head.etag
