@@ -15,13 +15,14 @@ from garage_lite.web.https.service import HttpsService, Ports
 async def observe(
     service: HttpsService, files: Files, entropy: Entropy, domain: str, *, uses_dns_challenge: bool
 ) -> Observations:
-    """Resolve the domain and test its ports. This takes up to about 20 seconds."""
+    """Resolve the domain and test its ports. This can take half a minute."""
     ports = service.ports
-    own, (addresses, has_ipv6_failed), (wildcard, _) = await asyncio.gather(
-        asyncio.to_thread(_own_addresses, files),
-        probe.resolve(domain),
-        probe.resolve(f"check-{entropy.token(8).hex()}.{domain}"),
-    )
+    own = await asyncio.to_thread(_own_addresses, files)
+    wildcard = None
+    async with ports.probe.lookup_lock:
+        addresses, has_ipv6_failed = await probe.resolve(domain)
+        if addresses:
+            wildcard, _ = await probe.resolve(f"check-{entropy.token(8).hex()}.{domain}")
     found = addresses or []
     replies: dict[str, Mapping[int, Reply]] = {}
     if found:

@@ -74,6 +74,8 @@ class PortProbe:
     def __init__(self, entropy: Entropy) -> None:
         self._entropy = entropy
         self._has_arrived: dict[str, bool] = {}
+        self.lookup_lock = asyncio.Lock()
+        """A lookup blocks threads that the whole node shares, so checks take turns."""
 
     def received(self, token: str) -> None:
         """Take note of a server name or a challenge token. The listeners call this."""
