@@ -115,6 +115,7 @@ class PublicPorts:
             return not_found() if response is None else response
 
         self._consoles.public_response = respond
+        self._consoles.refuses_internet = bool(service.settings and not service.console_host)
         self.forwarding.start(
             lambda: service.settings is not None and service.settings.router_ports
         )
@@ -129,6 +130,7 @@ class PublicPorts:
 
     async def close(self, drain_seconds: float) -> None:
         self._consoles.public_response = None
+        self._consoles.refuses_internet = False
         https, console, http = self._https, self._console_server, self._http
         self._https = self._console_server = self._http = self._router = None
         self.https_error = self.http_error = None

@@ -4,7 +4,9 @@ They can be open before the node starts and stay open after it stops. The owner 
 same address to set up a node and to find out why it does not start.
 
 Once a domain has been set, the router may forward port 80 to this node. From then on that port
-shows the console and the Admin API only to the local network, whatever the Host header says.
+shows the console and the Admin API only to the local network, whatever the Host header says. While
+the domain is set and the console is not public, the other ports refuse public addresses too, since
+the domain may lead straight to them, as it does with IPv6.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Final
 
 from aiohttp import web
 
@@ -20,7 +23,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
-from garage_lite.web.console.auth.local_network import is_home_client
+from garage_lite.web.console.auth.local_network import is_home_client, is_internet_client
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.https.feature import DIRECTORY_NAME
@@ -28,12 +31,16 @@ from garage_lite.web.https.feature import DIRECTORY_NAME
 log = logging.getLogger("garage_lite.web.console.entrance")
 
 
+_NOT_PUBLIC: Final = (
+    "The console is not on the internet. Open it from the local network, or run"
+    " `garage-lite domain set --public-console on` on the node."
+)
 PublicResponse = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 
 
-def not_found() -> web.Response:
+def not_found(text: str = "Not found.") -> web.Response:
     """Return the response to a client that may not see the console."""
-    response = web.Response(status=404, text="Not found.\n")
+    response = web.Response(status=404, text=f"{text}\n")
     response.force_close()
     return response
 
@@ -50,6 +57,8 @@ class ConsoleListeners:
         """The port that the internet reaches if this node has a domain."""
         self.has_public_port = self._files.exists(f"{console.account.directory}/{DIRECTORY_NAME}")
         """Whether a domain has ever been set."""
+        self.refuses_internet = False
+        """Whether a domain is set and the console is not public."""
         self.public_response: PublicResponse | None = None
         """Answers the domain's requests on `http_port`, and returns None for others."""
 
@@ -58,14 +67,17 @@ class ConsoleListeners:
             own = request.get_extra_info("sockname")
             if own is None:  # the client has gone
                 return not_found()
-            if isinstance(own, tuple) and own[1] == self.http_port:
+            host, port = own[:2] if isinstance(own, tuple) else ("", None)
+            if port == self.http_port:
                 respond = self.public_response
                 if respond is not None and (response := await respond(request)) is not None:
                     return response
                 router = await asyncio.to_thread(gateway, self._files)
-                is_home = is_home_client(request.remote, request.headers, own[0], router)
+                is_home = is_home_client(request.remote, request.headers, host, router)
                 if self.has_public_port and not is_home:
                     return not_found()
+            elif self.refuses_internet and is_internet_client(request.remote, host):
+                return not_found(_NOT_PUBLIC)
         return await serve(self.console, request)
 
     @contextlib.asynccontextmanager

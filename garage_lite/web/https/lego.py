@@ -42,7 +42,7 @@ _LOST_ACCOUNT: Final = re.compile(
 )
 _CAUSES: Final = {
     "error:rateLimited": "The certificate authority's rate limit was reached.",
-    "unrecognized DNS provider": "The installed lego lacks this DNS provider. Install a newer one.",
+    "unrecognized DNS provider": "This build of lego lacks the DNS provider. Install another.",
     "error:rejectedIdentifier": "The certificate authority issues no certificate for this name.",
     "error:invalidContact": "The certificate authority refuses the email address.",
     "error:invalidEmail": "The certificate authority refuses the email address.",

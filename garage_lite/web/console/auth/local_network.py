@@ -25,6 +25,7 @@ _LOCAL: Final = tuple(
     )
 )
 _SHARED: Final = ip_network("100.64.0.0/10")
+"""The addresses of VPNs such as Tailscale, and of carrier-grade NAT."""
 
 
 def is_local_client(address: str | None, headers: Iterable[str]) -> bool:
@@ -49,9 +50,21 @@ def is_home_client(
     found, own = _parsed(address), _parsed(own_address)
     if found is None or _is_proxied(headers) or str(found) == router:
         return False
-    if isinstance(found, IPv6Address) and isinstance(own, IPv6Address):
-        return _is_private(found) or found.packed[:8] == own.packed[:8]
-    return _is_private(found) or (own is not None and found in _SHARED and own in _SHARED)
+    is_same_vpn = own is not None and found in _SHARED and own in _SHARED
+    return _is_private(found) or _share_prefix(found, own) or is_same_vpn
+
+
+def is_internet_client(address: str | None, own_address: str) -> bool:
+    """Return whether a connection comes straight from a public address outside the node's /64."""
+    found = _parsed(address)
+    if found is None or found in _SHARED:
+        return False
+    return not (_is_private(found) or _share_prefix(found, _parsed(own_address)))
+
+
+def _share_prefix(one: IPv4Address | IPv6Address, other: IPv4Address | IPv6Address | None) -> bool:
+    are_ipv6 = isinstance(one, IPv6Address) and isinstance(other, IPv6Address)
+    return are_ipv6 and other is not None and one.packed[:8] == other.packed[:8]
 
 
 def _is_proxied(headers: Iterable[str]) -> bool:
