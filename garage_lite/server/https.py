@@ -88,8 +88,11 @@ class PublicPorts:
     def is_open(self) -> bool:
         return self._https is not None
 
-    def use_domain(self, domain: str) -> None:
+    def restrict_http_port(self) -> None:
         self._consoles.has_public_port = True
+
+    def use_domain(self, domain: str) -> None:
+        self.restrict_http_port()
         if domain != self._hosts.domain:
             self._hosts = PublicHosts(domain, self._node.directory)
             if self._router is not None:

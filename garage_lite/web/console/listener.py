@@ -56,7 +56,7 @@ class ConsoleListeners:
         self.http_port = 80
         """The port that the internet reaches if this node has a domain."""
         self.has_public_port = self._files.exists(f"{console.account.directory}/{DIRECTORY_NAME}")
-        """Whether a domain has ever been set."""
+        """Whether a domain has ever been set, or checked for HTTP-01."""
         self.refuses_internet = False
         """Whether a domain is set and the console is not public."""
         self.public_response: PublicResponse | None = None

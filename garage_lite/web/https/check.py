@@ -16,6 +16,8 @@ async def observe(
     service: HttpsService, files: Files, entropy: Entropy, domain: str, *, uses_dns_challenge: bool
 ) -> Observations:
     """Resolve the domain and test its ports. This can take half a minute."""
+    if not uses_dns_challenge:
+        await service.expect_forwarding()
     ports = service.ports
     own = await asyncio.to_thread(_own_addresses, files)
     wildcard = None

@@ -13,23 +13,23 @@ class Provider(NamedTuple):
     title: str
     required: tuple[str, ...]
     optional: tuple[str, ...] = ()
-    in_debian_12: bool = True
-    """Whether Debian 12's build of lego has this provider."""
+    in_debian: bool = True
+    """Whether the lego of Debian 12 and 13 has this provider."""
 
 
 def _provider(
-    title: str, prefix: str, required: str, optional: str = "", *, in_debian_12: bool = True
+    title: str, prefix: str, required: str, optional: str = "", *, in_debian: bool = True
 ) -> Provider:
     def names(suffixes: str) -> tuple[str, ...]:
         return tuple(f"{prefix}_{suffix}" for suffix in suffixes.split())
 
-    return Provider(title, names(required), names(f"{optional} PROPAGATION_TIMEOUT"), in_debian_12)
+    return Provider(title, names(required), names(f"{optional} PROPAGATION_TIMEOUT"), in_debian)
 
 
 PROVIDERS: Final = {
     "allinkl": _provider("ALL-INKL", "ALL_INKL", "LOGIN PASSWORD"),
     "cloudflare": _provider(
-        "Cloudflare", "CLOUDFLARE", "DNS_API_TOKEN", "ZONE_API_TOKEN", in_debian_12=False
+        "Cloudflare", "CLOUDFLARE", "DNS_API_TOKEN", "ZONE_API_TOKEN", in_debian=False
     ),
     "cloudns": _provider("ClouDNS", "CLOUDNS", "AUTH_ID AUTH_PASSWORD"),
     "desec": _provider("deSEC", "DESEC", "TOKEN"),
@@ -50,7 +50,7 @@ PROVIDERS: Final = {
     "njalla": _provider("Njalla", "NJALLA", "TOKEN"),
     "ovh": _provider("OVH", "OVH", "ENDPOINT APPLICATION_KEY APPLICATION_SECRET CONSUMER_KEY"),
     "pdns": _provider("PowerDNS", "PDNS", "API_URL API_KEY", "SERVER_NAME"),
-    "porkbun": _provider("Porkbun", "PORKBUN", "API_KEY SECRET_API_KEY", in_debian_12=False),
+    "porkbun": _provider("Porkbun", "PORKBUN", "API_KEY SECRET_API_KEY", in_debian=False),
     "rfc2136": _provider(
         "RFC 2136", "RFC2136", "NAMESERVER", "TSIG_ALGORITHM TSIG_KEY TSIG_SECRET"
     ),

@@ -53,6 +53,9 @@ class Ports(Protocol):
     def is_open(self) -> bool:
         """Whether the HTTPS port is open."""
 
+    def restrict_http_port(self) -> None:
+        """Show the console on the HTTP port only to the local network."""
+
     def use_domain(self, domain: str) -> None: ...
 
     async def open(self, service: HttpsService) -> None:
@@ -124,7 +127,7 @@ class HttpsService:
                     await cancel_and_wait(self._task)
                 yield
             except OSError as error:
-                raise DataDirError(f"can't write to {self._directory}: {error.strerror}") from error
+                raise self._write_error(error) from error
             finally:
                 if self.settings is not None and not self._is_stopped:
                     self._ports.use_domain(self.settings.domain)
@@ -171,9 +174,24 @@ class HttpsService:
             self.settings, self._load_error = settings, None
             self._make_due(force=False)
 
-    def _save(self, settings: HttpsSettings) -> None:
+    async def expect_forwarding(self) -> None:
+        """Keep the console on port 80 from the internet from now on, because the owner is about to
+        forward that port. Raises DataDirError."""
+        self._ports.restrict_http_port()
+        try:
+            await asyncio.to_thread(self._make_directory)
+        except OSError as error:
+            raise self._write_error(error) from error
+
+    def _write_error(self, error: OSError) -> DataDirError:
+        return DataDirError(f"can't write to {self._directory}: {error.strerror}")
+
+    def _make_directory(self) -> None:
         self._directory.mkdir(mode=0o700, exist_ok=True)
         make_directory_durably(self._files, str(self._directory))
+
+    def _save(self, settings: HttpsSettings) -> None:
+        self._make_directory()
         text = json.dumps(asdict(settings), indent=2)
         replace_whole(self._files, str(self._directory), SETTINGS_NAME, text.encode())
 

@@ -107,9 +107,9 @@ def test_http_01_on_a_box(start):
     assert not is_listening(node.https_port)
     assert "lego, which obtains the certificates, is not installed" in site.set_domain(code=1)
     assert site.on_port_80("/", DOMAIN)[0] == 503
-    site.install_lego()
     ca.start()
     ca.change_dns("set-servfail", host=f"broken.{DOMAIN}.")
+    site.install_lego()
     assert f"broken.{DOMAIN}: The certificate authority" in site.run("domain renew", 1)
     assert {name: each["state"] for name, each in node.certificates().items()} == {
         DOMAIN: "valid",
@@ -139,7 +139,7 @@ def test_http_01_on_a_box(start):
     opened.request("GET", "/health")
     assert opened.getresponse().read().startswith(b"Garage Lite is")
     site.run("domain set --public-console off")
-    with contextlib.suppress(ConnectionError):  # the node may have closed the idle connection
+    with contextlib.suppress(OSError):  # the node may have closed the idle connection
         assert fetch(opened, "GET", "/v2/ListKeys", None, TOKEN)[0] == 404
     assert site.get(f"console.{DOMAIN}", "/v2/ListKeys", TOKEN)[0] == 404
 

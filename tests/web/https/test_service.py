@@ -90,6 +90,14 @@ async def test_refused_settings_change_nothing(tmp_path):
     assert not await asyncio.to_thread((tmp_path / "https").exists)
 
 
+async def test_expected_forwarding_is_remembered(tmp_path):
+    async with running(tmp_path, RATE_LIMITED) as service:
+        service.ports.restrict_http_port = Mock()
+        await service.expect_forwarding()
+        service.ports.restrict_http_port.assert_called_once()
+    assert await asyncio.to_thread((tmp_path / "https").is_dir)
+
+
 async def test_damaged_files_are_reported_and_replaced(tmp_path):
     def damage():
         (tmp_path / "https/certificates").mkdir(parents=True)

@@ -126,7 +126,7 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
                 "name": provider.title,
                 "required": list(provider.required),
                 "optional": list(provider.optional),
-                "inDebian12": provider.in_debian_12,
+                "inDebian": provider.in_debian,
             }
             for code, provider in PROVIDERS.items()
         ],

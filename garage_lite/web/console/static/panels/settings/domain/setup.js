@@ -39,8 +39,7 @@ export function Setup({ status, saved, cancel }) {
           <span><strong>${t(`domain.${name}`)}</strong><br /><span class="hint">${t(`domain.${name}_hint`)}</span></span></label>`)}</fieldset>
       <div class="row"><button class="button ${check.report ? "" : "primary"}" disabled=${check.busy}>${t(check.report ? "domain.check_again" : "domain.check")}</button>
         ${cancel && html`<button type="button" class="button" onClick=${cancel}>${t("cancel")}</button>`}</div>
-      <${CheckResult} check=${check} />
-      ${check.report && !status.settings && html`<p class="hint">${t("domain.exposed")}</p>`}</form>
+      <${CheckResult} check=${check} /></form>
     ${hasChecked && html`<${Request} old=${old} providers=${status.dnsProviders} challenge=${challenge} report=${check.report} saved=${saved} />`}`;
 }
 
@@ -108,7 +107,7 @@ function Provider({ old, providers }) {
       <select ...${attributes} required onChange=${(event) => setCode(event.target.value)}><option value="" selected=${!code}></option>
         ${providers.map((each) => html`<option key=${each.code} value=${each.code} selected=${each.code === code}>${each.name}</option>`)}</select>`}<//>
     ${provider && html`<div class="stack">
-      ${!provider.inDebian12 && html`<${Notice} kind="warn">${t("domain.provider_missing", { name: provider.name })}<//>`}
+      ${!provider.inDebian && html`<${Notice} kind="warn">${t("domain.provider_missing", { name: provider.name })}<//>`}
       <p class="hint">${t(isSaved ? "domain.credentials_kept" : "domain.credentials_hint")}</p>
       ${provider.required.map((name) => credential(name, true))}${provider.optional.map((name) => credential(name, false))}</div>`}`;
 }
