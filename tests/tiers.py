@@ -82,6 +82,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/backup/test_released_data.py",
         "tests/notifications/test_process.py",
         "tests/cli/test_mirror.py",
+        "tests/web/transfer/importing/test_nodes.py",
         "tests/web/https/test_pebble.py",
         "tests/release/test_update_trial.py",
         "tests/updates/test_update.py",

@@ -106,10 +106,9 @@ class Report:
 
     def sum(self) -> Counts:
         """Return the counts of all buckets. The totals are None while any bucket's are."""
-        columns = [asdict(counts) for counts in self.buckets.values()]
         summed: dict[str, Any] = {}
         for name in Counts.__slots__:
-            values = [column[name] for column in columns]
+            values = [getattr(counts, name) for counts in self.buckets.values()]
             summed[name] = None if None in values else sum(values)
         return Counts(**summed)
 

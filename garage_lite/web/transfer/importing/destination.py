@@ -132,7 +132,7 @@ class LocalDestination:
         _check_key(key)
         if self._options.versions:
             async with contextlib.aclosing(self._histories(key.encode(), 100)) as histories:
-                first: History = await anext(histories, ())
+                first = await anext(histories, None)  # Python 3.11 fails on a tuple as the default.
             return first if first and first[0].key == key else ()
         current = await self._version(key)
         return (_entry_of(key, current),) if current is not None and current.has_data else ()
@@ -207,18 +207,20 @@ class LocalDestination:
     ) -> int:
         """Copy in order. An old version that fails does not keep the newer ones out."""
         failure: TransferError | None = None
-        size = 0
+        size, was_unreachable = 0, False
         for entry in plan.missing:
             guard = WriteCondition(None if current else ANY, if_version=current)
             writer = VersionWriter(self._target, source, entry, transfer)
             try:
                 current = await writer.write(self._bucket(), guard)
-                size += entry.size
+                size, was_unreachable = size + entry.size, False
             except ObjectChanged:
                 raise
             except (ObjectError, TemporaryError) as error:
-                if entry.version_id is None:
+                is_unreachable = isinstance(error, TemporaryError)
+                if entry.version_id is None or (is_unreachable and was_unreachable):
                     raise
+                was_unreachable = is_unreachable
                 failure = failure or type(error)(f"Version {entry.version_id}: {error}")
                 plan.misplaced[:] = [one for one in plan.misplaced if not is_copy_of(entry, one)]
         if self._options.versions:

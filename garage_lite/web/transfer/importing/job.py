@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 import re
+import shlex
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -42,6 +43,7 @@ from garage_lite.web.transfer.importing.writer import (
     abort_leftovers,
 )
 from garage_lite.web.transfer.takeover.garage import GarageTakeover
+from garage_lite.web.transfer.takeover.notes import Kind
 from garage_lite.web.transfer.takeover.service import BucketTakeover
 
 log = logging.getLogger(__name__)
@@ -187,11 +189,16 @@ class ImportJob:
             counts = self._report.counts(name)
             await takeover.after_copy(complete=not (counts.failed or counts.conflicts))
         finally:
-            bucket.notes = [(note.kind, note.message) for note in takeover.notes()]
+            notes = [(note.kind, note.message) for note in takeover.notes()]
             if is_versioned and not options.versions:
                 message = "The source keeps versions. Only --versions copies the older ones."
-                bucket.notes.append(("warning", message))
+                notes.append((Kind.WARNING.value, message))
+            self._record.set_notes(bucket, notes)
             self._keep_key_notes()
+        if not any(bits for _, bits in context.access.catalog.bucket_by_id(bucket_id).keys.items()):
+            command = f"garage-lite bucket allow {shlex.quote(name)} --key KEY --read --write"
+            message = f"No access key has permissions for the bucket. To add one: {command}"
+            self._record.set_notes(bucket, [*notes, (Kind.WARNING.value, message)])
 
     def _keep_key_notes(self) -> None:
         if self._garage is not None:

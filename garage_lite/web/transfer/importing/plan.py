@@ -43,9 +43,10 @@ def has_same_content(wanted: Entry, found: Entry) -> bool:
 def is_copy_of(wanted: Entry, found: Entry) -> bool:
     """Return whether `found` is what an import of `wanted` stores.
 
-    Times are compared in seconds, because a HEAD response has no finer ones.
+    A time may have been rounded down to seconds, because a HEAD response has no finer ones.
     """
-    if wanted.mtime_ms // 1000 != found.mtime_ms // 1000 or wanted.is_marker != found.is_marker:
+    earlier, later = sorted((wanted.mtime_ms, found.mtime_ms))
+    if earlier not in (later, later - later % 1000) or wanted.is_marker != found.is_marker:
         return False
     if has_same_content(wanted, found):
         return True

@@ -7,8 +7,11 @@ from enum import StrEnum
 from typing import Any, Final
 
 from garage_lite.web.transfer.engine.report import Report
+from garage_lite.web.transfer.takeover.notes import Kind
 
 BUCKETS_MAX: Final = 1000
+SETTINGS_CHARS_MAX: Final = 256 * 1024
+"""The notes about the settings of all buckets."""
 _FORMAT: Final = 1
 
 
@@ -73,6 +76,14 @@ class ImportRecord:
     report: Report = field(default_factory=Report)
     key_notes: list[tuple[str, str]] = field(default_factory=list)
     """Like `BucketRecord.notes`, about Garage's access keys."""
+
+    def set_notes(self, bucket: BucketRecord, notes: list[tuple[str, str]]) -> None:
+        """Replace a bucket's notes. If the report is full, keep only whether it is public."""
+        others = (text for one in self.buckets if one is not bucket for _, text in one.notes)
+        if notes and sum(map(len, others)) > SETTINGS_CHARS_MAX:
+            notes = [(kind, "The bucket is public.") for kind, _ in notes if kind == Kind.PUBLIC]
+            notes.append((Kind.WARNING.value, "The report is full. Import it alone for its notes."))
+        bucket.notes = notes
 
     def has_settings_of(self, other: ImportRecord) -> bool:
         def settings(record: ImportRecord) -> object:

@@ -14,7 +14,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, NodeStopping, NotAllowedHere, StorageFailed
-from garage_lite.core.tasks import cancel_and_wait, in_background
+from garage_lite.core.tasks import in_background
 from garage_lite.web.transfer.engine.interfaces import TransferError
 from garage_lite.web.transfer.engine.report import Counts, Estimate, Report
 from garage_lite.web.transfer.engine.state import JobFiles
@@ -52,6 +52,7 @@ class Imports:
         self._task: asyncio.Task[None] | None = None
         self._copying: asyncio.Task[None] | None = None
         self._is_stopped = False
+        self._is_canceled = False
         self.records: list[ImportRecord] = []
         """Newest first."""
         self.estimate = Estimate()
@@ -144,14 +145,14 @@ class Imports:
 
     def _launch(self, record: ImportRecord, access: SourceAccess, *, is_resumed: bool) -> None:
         job = ImportJob(self._context, record, access, PATIENCE, is_resumed=is_resumed)
-        self.estimate = Estimate()
+        self.estimate, self._is_canceled = Estimate(), False
         self._copying = asyncio.create_task(job.run())
         self._task = asyncio.create_task(self._supervise(record, self._copying))
 
     async def _supervise(self, record: ImportRecord, copying: asyncio.Task[None]) -> None:
         async with in_background(self._track(record)):
             await asyncio.wait([copying])
-        if copying.cancelled() and self._is_stopped:
+        if copying.cancelled() and not self._is_canceled:
             await self._save(record)
             return
         state, message = State.CANCELED, None
@@ -198,22 +199,23 @@ class Imports:
 
     async def cancel(self, import_id: str) -> ImportRecord:
         """Stop an import and return its final record. What it has copied stays."""
-        if self.find(import_id).state is State.RUNNING and self._copying and self._task:
-            if not self._copying.cancelling():
-                self._copying.cancel()
-            await asyncio.wait([self._task])
+        if self.find(import_id).state is State.RUNNING:
+            self._is_canceled = True
+            await self._interrupt()
         return self.find(import_id)
 
     async def stop(self) -> None:
         """Interrupt the running import, so that the next start resumes it."""
         async with self._changing:
-            is_canceled = self._copying is not None and self._copying.cancelling()
-            self._is_stopped = not is_canceled
-        if not is_canceled:
-            await cancel_and_wait(self._copying)
-        if self._task is not None:
-            await self._task
-        self._is_stopped = True
+            self._is_stopped = True
+        await self._interrupt()
+
+    async def _interrupt(self) -> None:
+        if self._copying is not None and self._task is not None:
+            # A second cancellation would interrupt the cleanup of the first.
+            if not self._copying.cancelling():
+                self._copying.cancel()
+            await asyncio.wait([self._task])
 
 
 def _saved_access(credentials: Any, import_id: str) -> SourceAccess | None:

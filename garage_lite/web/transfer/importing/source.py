@@ -30,6 +30,10 @@ from garage_lite.web.transfer.importing.plan import VERSIONS_PER_KEY_MAX, parse_
 
 _HEADS_AT_A_TIME: Final = 8
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_LISTED_BUT_MISSING: Final = (
+    "The source lists the object but does not find it. It may be damaged there, or a proxy may"
+    " have changed the path."
+)
 _FATAL: Final = (
     errors.BadCredentials,
     errors.BadCertificate,
@@ -105,6 +109,9 @@ class RemoteSource:
             try:
                 head = await self._client.head(self._bucket, key)
             except errors.Missing:
+                pages = self._listings.list_objects(self._bucket, key, any_order=True)
+                if any(each.key == key for each in await anext(pages, None) or ()):
+                    raise ObjectError(_LISTED_BUT_MISSING) from None
                 return ()
         if head.size is None or head.modified_ms is None:
             raise ObjectError("The source does not tell the object's size and time.")
