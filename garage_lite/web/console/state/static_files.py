@@ -38,6 +38,7 @@ DEFERRED_TEXTS: Final = (
     "policy.",
     "presets.",
     "rewind.",
+    "transfer.",
 )
 """Prefixes of the texts that the first page does not need. They load with the other panels."""
 

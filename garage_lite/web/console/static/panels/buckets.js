@@ -10,11 +10,14 @@ import { bytes, number, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Bucket } from "./bucket/bucket.js";
 import { nameOf } from "./bucket/name.js";
+import { TransferPage } from "./transfer/page.js";
 
 const SECONDS = 15;
 
-export const Panel = ({ parts, query }) =>
-  parts[0] ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />` : html`<${Buckets} />`;
+export function Panel({ parts, query }) {
+  if (parts[0] === "transfer") return html`<${TransferPage} />`;
+  return parts[0] ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />` : html`<${Buckets} />`;
+}
 
 function Buckets() {
   const result = useQuery(() => read("ListBucketsInfo"), [], SECONDS);
@@ -22,7 +25,8 @@ function Buckets() {
   const [made, setMade] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
   return html`
-    <header class="spread"><${Title}>${t("shell.buckets")}<//>${result.data?.length > 0 && create}</header>
+    <header class="spread"><${Title}>${t("shell.buckets")}<//><div class="row">
+      <a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) => buckets.length
       ? html`<${Table} buckets=${buckets} />`
       : html`<div class="card empty"><h2>${t("buckets.none")}</h2><p>${t("buckets.what")}</p>${create}</div>`}<//>

@@ -9,7 +9,7 @@ import { Field, FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Notice } from "./status.js";
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_backup: ["settings"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
 
 export const Problems = ({ problems, reload }) => problems.length > 0 && html`
   <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node} problem=${problem} reload=${reload} />`)}</section>`;

@@ -8,13 +8,13 @@ import { html, useState } from "../../view.js";
 
 const VARIABLE = "peer-bandwidth";
 const BYTES = { "": 1, K: 1e3, M: 1e6, G: 1e9 };
-const MEGABIT = 125_000;
+export const MEGABIT = 125_000;
 
 /**
  * Parse a limit into form values. Return {} for a schedule with several periods, which only the
  * command line can set.
  */
-function parseLimit(text) {
+export function parseLimit(text) {
   const [, digits, unit, ...hours] = text.match(/^(\d+)([KMG]?)(?: +(\d+:\d+)-(\d+:\d+))?$/) ?? [];
   const [from, to] = hours.map((hour) => hour?.padStart(5, "0") ?? "");
   return digits ? { megabits: (digits * BYTES[unit]) / MEGABIT, from, to } : {};

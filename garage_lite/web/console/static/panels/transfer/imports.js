@@ -1,0 +1,66 @@
+// This node's imports: the progress of the running one, and the reports of the others.
+import { change, read, useQuery } from "../../api.js";
+import { FormDialog } from "../../parts/dialog.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { dateTime, sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+import { ImportDialog } from "./import-dialog.js";
+import { Findings, Progress, Totals } from "./progress.js";
+
+const SECONDS = 2;
+const STATE_TAGS = { complete: "good", incomplete: "warn", failed: "bad" };
+const NOTE_TAGS = { public: "bad", skipped: "warn", conflict: "warn", warning: "warn", taken: "good" };
+
+export function Imports() {
+  const result = useQuery(() => read("ListImports"), [], SECONDS);
+  const [starting, setStarting] = useState(false);
+  return html`<section class="card stack"><div><h2>${t("transfer.imports")}</h2><p class="hint">${t("transfer.imports_hint")}</p></div>
+    <${QueryResult} result=${result}>${(jobs) => html`
+      ${!jobs.some((job) => job.state === "running") && html`<div key="start">
+        <button class="button primary" onClick=${() => setStarting(true)}>${t("transfer.import_new")}</button></div>`}
+      ${jobs.map((job, index) => html`<${Import} key=${job.id} job=${job} isLatest=${index === 0} reload=${result.reload} />`)}`}<//>
+    ${starting && html`<${ImportDialog} close=${() => setStarting(false)} started=${result.reload} />`}</section>`;
+}
+
+function State({ state, complete }) {
+  const shown = state !== "finished" ? state : complete ? "complete" : "incomplete";
+  return html`<${Tag} kind=${STATE_TAGS[shown]}>${t(`transfer.state_${shown}`)}<//>`;
+}
+
+function Import({ job, isLatest, reload }) {
+  const [toggled, setToggled] = useState(null);
+  const [canceling, setCanceling] = useState(false);
+  const isRunning = job.state === "running";
+  const isOpen = toggled ?? (isLatest && !isRunning);
+  const cancel = async () => {
+    await change("CancelImport", { id: job.id });
+    await reload();
+  };
+  return html`<article class="stack transfer">
+    <div class="spread"><div><h3 class="mono">${job.url}</h3><p class="soft small-text">${dateTime(job.startedAt)}</p></div><${State} ...${job} /></div>
+    ${isRunning ? html`<${Progress} run=${job} />` : html`<${Totals} counts=${job.counts} />`}
+    ${job.error && html`<${Notice} kind="bad">${sanitizeName(job.error)}<//>`}
+    ${isLatest && !isRunning && !job.complete && html`<p class="hint">${t("transfer.run_again")}</p>`}
+    <div class="row">
+      <button class="button small" aria-expanded=${isOpen} onClick=${() => setToggled(!isOpen)}>${t(isOpen ? "transfer.hide_report" : "transfer.show_report")}</button>
+      ${isRunning && html`<button class="button small" onClick=${() => setCanceling(true)}>${t("transfer.stop")}</button>`}</div>
+    ${isOpen && html`<${Report} id=${job.id} isRunning=${isRunning} />`}
+    ${canceling && html`<${FormDialog} title=${t("transfer.stop")} action=${t("transfer.stop")} danger close=${() => setCanceling(false)} submit=${cancel}>
+      <p>${t("transfer.stop_hint")}</p><//>`}</article>`;
+}
+
+function Report({ id, isRunning }) {
+  const result = useQuery(() => read("GetImport", { id }), [id, isRunning], isRunning ? SECONDS : 0);
+  return html`<${QueryResult} result=${result}>${({ buckets, keys, notes, failures, counts }) => html`
+    ${buckets.map((bucket) => html`<div key=${bucket.name} class="stack tight">
+      <h4>${sanitizeName(bucket.name)} <${State} state=${bucket.state} complete=${!bucket.counts.failed && !bucket.counts.conflicts} /></h4>
+      <div class="soft small-text"><${Totals} counts=${bucket.counts} /></div>
+      ${bucket.error && html`<p class="error">${sanitizeName(bucket.error)}</p>`}
+      <${Notes} notes=${bucket.settings} /></div>`)}
+    ${keys.length > 0 && html`<div class="stack tight"><h4>${t("keys.title")}</h4><${Notes} notes=${keys} /></div>`}
+    <${Findings} title=${t("transfer.notes")} findings=${notes} />
+    <${Findings} title=${t("transfer.not_copied")} findings=${failures} total=${counts.failed + counts.conflicts} />`}<//>`;
+}
+
+const Notes = ({ notes }) => notes.map(({ kind, message }) => html`
+  <p class="small-text"><${Tag} kind=${NOTE_TAGS[kind]}>${t(`transfer.note_${kind}`)}<//> <span lang="en">${sanitizeName(message)}</span></p>`);

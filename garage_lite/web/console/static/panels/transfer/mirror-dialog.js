@@ -1,0 +1,65 @@
+// Adds a mirror, or changes the one in `mirror`.
+import { change, read, useQuery } from "../../api.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { ErrorNotice } from "../../parts/status.js";
+import { duration, sanitizeName, t } from "../../texts.js";
+import { html } from "../../view.js";
+import { nameOf } from "../bucket/name.js";
+import { MEGABIT, parseLimit } from "../settings/bandwidth.js";
+import { Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
+
+const HOUR = 3600;
+const INTERVALS = [300, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];
+
+export function MirrorDialog({ mirror, close, reload }) {
+  const limit = parseLimit(mirror?.bandwidth ?? "0");
+  const interval = mirror?.intervalSeconds ?? HOUR;
+  const submit = async (fields) => {
+    const settings = { intervalSeconds: Number(fields.interval), delete: Boolean(fields.delete), ...bandwidthOf(fields), ...accessOf(fields, mirror) };
+    if (mirror) await change("UpdateMirror", { ...settings, name: mirror.name });
+    else await change("CreateMirror", { ...settings, bucketId: fields.bucketId, name: fields.name.trim(), url: destinationOf(fields) });
+    await reload();
+  };
+  return html`<${FormDialog} title=${mirror ? t("transfer.mirror_change", { name: mirror.name }) : t("transfer.mirror_new")} action=${t("save")} close=${close} submit=${submit}>
+    ${!mirror && html`<${BucketField} />`}
+    <${ServerFields} saved=${mirror} />
+    ${!mirror && html`<${Field} label=${t("transfer.remote_bucket")} hint=${t("transfer.remote_bucket_hint")} name="remoteBucket" ...${VERBATIM} />`}
+    <${Field} label=${t("transfer.interval")} name="interval">${(attributes) => html`<select ...${attributes}>
+      ${[...new Set([...INTERVALS, interval])].sort((a, b) => a - b).map((seconds) => html`
+        <option key=${seconds} value=${seconds} selected=${seconds === interval}>${duration(seconds)}</option>`)}</select>`}<//>
+    <${Check} label=${t("transfer.delete")} hint=${t("transfer.delete_hint")} name="delete" defaultChecked=${mirror?.delete} />
+    ${limit.megabits === undefined ? html`<p class="hint">${t("transfer.limit_by_command", { limit: mirror.bandwidth })}</p>` : html`<div class="stack">
+      <${Field} label=${t("transfer.limit")} hint=${t("transfer.limit_hint")} name="megabits" type="number" min="0.001" step="any" defaultValue=${limit.megabits || ""} />
+      <div class="grid"><${Field} label=${t("line.from")} name="from" type="time" defaultValue=${limit.from} />
+        <${Field} label=${t("line.to")} name="to" type="time" defaultValue=${limit.to} /></div></div>`}
+    ${!mirror && html`<${Field} label=${t("transfer.name")} hint=${t("transfer.name_hint")} name="name" maxlength="63" ...${VERBATIM} />`}
+    <${ConnectionFields} /><//>`;
+}
+
+function BucketField() {
+  const { data: buckets = [], error, reload } = useQuery(() => read("ListBucketsInfo"), []);
+  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  return html`<div class="stack"><${Field} label=${t("transfer.bucket")} name="bucketId">${(attributes) => html`<select ...${attributes} required>
+    ${sorted.map((bucket) => html`<option key=${bucket.id} value=${bucket.id}>${sanitizeName(nameOf(bucket))}</option>`)}</select>`}<//>
+    <${ErrorNotice} error=${error} reload=${reload} /></div>`;
+}
+
+/** The bucket may be in the address or in its own field, but not in both. */
+function destinationOf({ url, remoteBucket }) {
+  const server = url.trim().replace(/\/+$/, "");
+  const path = remoteBucket.trim().split("/").filter(Boolean).map(encodeURIComponent).join("/");
+  if (path && server.replace("://", "").includes("/")) throw new Error(t("transfer.bucket_twice"));
+  return path ? `${server}/${path}` : server;
+}
+
+/** Return the fields that were filled in. A change keeps the saved values of the others. */
+function accessOf({ accessKeyId, secretAccessKey, region, caCertificate }, mirror) {
+  if (!secretAccessKey && accessKeyId.trim() !== mirror.accessKeyId) throw new Error(t("transfer.secret_needed"));
+  return { ...(secretAccessKey && { accessKeyId, secretAccessKey }), ...(region && { region }), ...(caCertificate && { caCertificate }) };
+}
+
+function bandwidthOf({ megabits, from, to }) {
+  if (megabits === undefined) return {};
+  const hours = from || to ? ` ${from || "00:00"}-${to || "00:00"}` : "";
+  return { bandwidth: megabits ? `${Math.round(megabits * MEGABIT)}${hours}` : "0" };
+}

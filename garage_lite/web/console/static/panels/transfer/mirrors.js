@@ -1,0 +1,62 @@
+// This node's mirrors: their last success, progress and errors, and what can be done with them.
+import { change, read, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { FormDialog } from "../../parts/dialog.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
+import { dateTime, duration, relative, sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+import { MirrorDialog } from "./mirror-dialog.js";
+import { Findings, Progress, Totals } from "./progress.js";
+
+const SECONDS = 2;
+const STATE_TAGS = { ok: "good", failed: "bad", paused: "warn" };
+
+export function Mirrors() {
+  const result = useQuery(() => read("ListMirrors"), [], SECONDS);
+  const [edited, setEdited] = useState(null);
+  const [removed, setRemoved] = useState(null);
+  const remove = async () => {
+    const { unfinishedUploads } = await change("DeleteMirror", { name: removed });
+    if (unfinishedUploads.length) toast(t("transfer.uploads_left", { keys: sanitizeName(unfinishedUploads.join(", ")) }), "bad");
+    await result.reload();
+  };
+  const removeButton = (name) => html`<button key="remove" class="button small" onClick=${() => setRemoved(name)}>${t("transfer.remove")}</button>`;
+  return html`<section class="card stack"><div><h2>${t("transfer.mirrors")}</h2><p class="hint">${t("transfer.mirrors_hint")}</p></div>
+    <div><button class="button primary" onClick=${() => setEdited({})}>${t("transfer.mirror_new")}</button></div>
+    <${QueryResult} result=${result}>${({ mirrors, damaged }) => html`
+      ${damaged.map((name) => html`<${Notice} key=${name} kind="bad" action=${removeButton(name)}>${t("transfer.damaged", { name: sanitizeName(name) })}<//>`)}
+      ${mirrors.map((mirror) => html`<${Mirror} key=${mirror.name} mirror=${mirror} reload=${result.reload}>
+        <button key="change" class="button small" onClick=${() => setEdited({ mirror })}>${t("transfer.change")}</button>${removeButton(mirror.name)}<//>`)}`}<//>
+    ${edited && html`<${MirrorDialog} mirror=${edited.mirror} close=${() => setEdited(null)} reload=${result.reload} />`}
+    ${removed && html`<${FormDialog} title=${t("transfer.remove_sure", { name: sanitizeName(removed) })} action=${t("transfer.remove")} danger close=${() => setRemoved(null)} submit=${remove}>
+      <p>${t("transfer.remove_hint")}</p><//>`}</section>`;
+}
+
+function Mirror({ mirror, reload, children }) {
+  const { name, state, paused, lastGoodAt, lastRun, nextRunAt, progress } = mirror;
+  const call = (operation, fields) => () => withToast(async () => {
+    await change(operation, { name, ...fields });
+    await reload();
+  });
+  const target = sanitizeName(`${mirror.url}/${mirror.remoteBucket}/${mirror.remotePrefix}`);
+  return html`<article class="stack transfer">
+    <div class="spread"><div><h3>${name}</h3><p class="soft small-text">${t("transfer.route", { bucket: mirror.bucket ?? t("transfer.bucket_deleted"), target })}</p></div>
+      <span>${mirror.isBehind && html`<${Tag} kind="bad">${t("transfer.behind")}<//>`} <${Tag} kind=${STATE_TAGS[state]}>${t(`transfer.mirror_${state}`)}<//></span></div>
+    <div><p><strong>${lastGoodAt ? t("transfer.last_good", { when: relative(-mirror.lagSeconds) }) : t("transfer.never")}</strong></p>
+      <p class="soft small-text">${[
+        t("transfer.every", { interval: duration(mirror.intervalSeconds) }),
+        t(mirror.delete ? "transfer.deletes" : "transfer.keeps"),
+        nextRunAt && t("transfer.next_run", { when: dateTime(nextRunAt) }),
+      ].filter(Boolean).join(" · ")}</p></div>
+    ${progress && html`<${Progress} run=${progress} />`}
+    ${lastRun?.error && html`<${Notice} kind="bad">${t("transfer.run_failed", { when: dateTime(lastRun.endedAt), why: sanitizeName(lastRun.error) })}<//>`}
+    ${lastRun && html`<details><summary>${t("transfer.last_run")}</summary><div class="stack"><${Totals} counts=${lastRun.counts} />
+      ${lastRun.counts.deleted > 0 && html`<p>${t("transfer.deleted", { n: lastRun.counts.deleted })}</p>`}
+      <${Findings} title=${t("transfer.notes")} findings=${lastRun.notes} />
+      <${Findings} title=${t("transfer.not_copied")} findings=${lastRun.failures} total=${lastRun.counts.failed + lastRun.counts.conflicts} /></div></details>`}
+    <div class="row">
+      ${!paused && html`<${AsyncButton} key="run" class="button small" run=${call("StartMirror")}>${t("transfer.run_now")}<//>`}
+      <${AsyncButton} key="pause" class="button small" run=${call("UpdateMirror", { paused: !paused })}>${t(paused ? "transfer.resume" : "transfer.pause")}<//>
+      ${children}</div></article>`;
+}

@@ -1,0 +1,21 @@
+// The form fields that describe another S3 server, shared by imports and mirrors.
+import { Field } from "../../parts/dialog.js";
+import { t } from "../../texts.js";
+import { html } from "../../view.js";
+
+export const VERBATIM = { autocomplete: "off", autocapitalize: "none", spellcheck: false };
+
+/** `saved` holds the current values of a server that is being changed. Its secret may stay empty. */
+export const ServerFields = ({ saved }) => html`
+  <${Field} label=${t("transfer.url")} hint=${!saved && t("transfer.url_hint")} name="url" required readonly=${Boolean(saved)} defaultValue=${saved?.url} ...${VERBATIM} />
+  <${Field} label=${t("key.id")} name="accessKeyId" required defaultValue=${saved?.accessKeyId} ...${VERBATIM} />
+  <${Field} label=${t("key.secret")} hint=${saved && t("transfer.secret_kept")} name="secretAccessKey" type="password" required=${!saved} autocomplete="new-password" />`;
+
+export const ConnectionFields = () => html`
+  <details><summary>${t("transfer.connection")}</summary><div class="stack">
+    <${Field} label=${t("key.region")} hint=${t("transfer.region_hint")} name="region" ...${VERBATIM} />
+    <${Field} label=${t("transfer.certificate")} hint=${t("transfer.certificate_hint")} name="caCertificate">
+      ${(attributes) => html`<textarea ...${attributes} class="mono" rows="3" ...${VERBATIM}></textarea>`}<//></div></details>`;
+
+export const Check = ({ label, hint, ...attributes }) => html`
+  <label class="check"><input type="checkbox" ...${attributes} /><span>${label}${hint && html`<span class="hint"> ${hint}</span>`}</span></label>`;
