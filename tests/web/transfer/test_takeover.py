@@ -129,6 +129,17 @@ async def test_what_could_harm_the_copy_waits_until_it_is_complete(lone):
     assert "skipped" not in notes and "conflict" not in notes
 
 
+async def test_a_rule_that_the_source_no_longer_has_is_off_during_the_copy(lone):
+    await run(lone, {"lifecycle": lifecycle(old=EXPIRE)})
+    await begin(lone, Source({"lifecycle": lifecycle(old=EXPIRE)}))
+    assert photos(lone).lifecycle.value
+    takeover = await begin(lone, Source({"lifecycle": lifecycle(new=EXPIRE)}))
+    assert photos(lone).lifecycle.value is None
+    await takeover.after_copy(complete=True)
+    assert photos(lone).lifecycle.value["rules"][0]["id"] == "new"
+    assert [note.kind for note in takeover.notes()] == ["taken"]
+
+
 async def test_suspended_versioning_is_enabled_while_versions_are_copied(lone):
     source = Source({"versioning": xml("VersioningConfiguration", "<Status>Suspended</Status>")})
     for _ in range(2):
@@ -291,7 +302,10 @@ async def test_keys_names_permissions_and_quotas_come_from_garage(lone, version)
     await lone.context.buckets.remove_alias(bucket.id, "www.example.org")
     await lone.context.keys.delete("GKimporter")
     async with garage_of(lone, version) as garage:
+        interrupted = await begin(lone, Source(not_owner), garage)
+        assert photos(lone).quotas.value is None and "set: quotas" in str(interrupted.notes())
         await run(lone, not_owner, garage)
+    assert photos(lone).quotas.value == [None, 2]
     assert not dict(photos(lone).keys.items()) and not catalog.buckets_named("www.example.org")
     assert "was deleted here" in str(garage.notes.summary())
 

@@ -1,9 +1,9 @@
 """Takes over a bucket's settings, in an order that is safe at every step.
 
 Before the copy come the settings that decide how objects are stored. After it come restrictions,
-and only then what grants access. Lifecycle rules, the default retention and quotas could delete,
-lock or refuse imported objects, so they wait for a copy without failures. Every step can be
-repeated after a restart.
+and only then what grants access. Lifecycle rules and the default retention could delete or lock
+imported objects, so they wait for a copy without failures. Quotas and outdated lifecycle rules from
+an earlier import are off during the copy. Every step can be repeated after a restart.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from garage_lite.web.transfer.takeover.garage import GarageTakeover
 from garage_lite.web.transfer.takeover.garage_api import BucketInfo
 from garage_lite.web.transfer.takeover.notes import Kind, Note, Notes
 from garage_lite.web.transfer.takeover.policy import named_keys, usable_policy
-from garage_lite.web.transfer.takeover.writer import PERMISSIONS, SettingsWriter, record_of
+from garage_lite.web.transfer.takeover.writer import PERMISSIONS, SettingsWriter, digest, record_of
 
 _HARMLESS: Final = (names.VERSIONING, names.ENCRYPTION, names.CORS, names.TAGS)
 """The settings that can neither expose, delete nor lock the objects that a bucket already has."""
@@ -84,8 +84,13 @@ class BucketTakeover:
         self._wanted: dict[str, Any] = {}
         self._is_imported = False
         """Whether the bucket was empty when an import from this source first used it."""
+        self._withdrawn: list[str] = []
 
     def notes(self) -> list[Note]:
+        """Return the report. Call this last."""
+        for name in self._withdrawn:
+            if self._writer.recorded.get(name) == digest(None):
+                self._notes.add(Kind.WARNING, f"Removed what an earlier import set: {name}.")
         return self._notes.summary()
 
     async def before_copy(self, *, versions: bool) -> None:
@@ -102,6 +107,10 @@ class BucketTakeover:
             self._wanted[names.VERSIONING] = int(Versioning.ENABLED)
         await self._take(names.VERSIONING)
         await self._take(names.OBJECT_LOCK)
+        obstacles = [] if self._garage is None else [names.QUOTAS]
+        if not self._writer.has(names.LIFECYCLE, self._wanted.get(names.LIFECYCLE)):
+            obstacles.append(names.LIFECYCLE)
+        self._withdrawn = [name for name in obstacles if await self._writer.withdraw(name)]
         await self._save()
 
     async def after_copy(self, *, complete: bool) -> None:
@@ -124,8 +133,8 @@ class BucketTakeover:
         for name in permissions:
             await self._grant(name, None if restricted else _UNRESTRICTED)
         await self._save()
+        await self._take(names.QUOTAS)
         waits = None if complete else _INCOMPLETE
-        await self._take(names.QUOTAS, waits)
         if self._writer.has(names.OBJECT_LOCK, True):
             await self._take(names.RETENTION, waits)
         versioning = self._wanted.get(names.VERSIONING)

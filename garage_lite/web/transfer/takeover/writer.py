@@ -151,6 +151,17 @@ class SettingsWriter:
             self._notes.take(name)
         return True
 
+    async def withdraw(self, name: str) -> bool:
+        """Remove a setting if an import has stored it. Return whether it did."""
+        bucket = self.bucket
+        value = local_setting(bucket, name).value
+        if value is None or self.recorded.get(name) != digest(value):
+            return False
+        await self._store(bucket, name, None)
+        self.recorded[name] = digest(None)
+        await self.save_record()
+        return True
+
     async def save_record(self) -> None:
         if record_of(self.bucket, self._source) != self.recorded:
             with suppress(NotAllowedHere):
