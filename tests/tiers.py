@@ -90,6 +90,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
+        "tests/web/transfer/test_takeover_nodes.py",
         "tests/cli/test_access.py",
         "tests/cli/test_volume.py::test_a_node_that_lost_its_metadata_begins_no_new_cluster",
         "tests/cli/test_volume.py::test_the_root_key_across_restarts",
