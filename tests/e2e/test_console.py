@@ -60,7 +60,7 @@ def staged(client: Client, bucket: str) -> None:
 ROUTES = [
     "overview", "buckets", "buckets/{bucket}/files", "buckets/{bucket}/access",
     "buckets/{bucket}/website", "buckets/{bucket}/settings", "keys", "keys/{key}", "nodes",
-    "settings",
+    "settings", "buckets/transfer",
 ]  # fmt: skip
 
 

@@ -29,7 +29,7 @@ export function MirrorDialog({ mirror, close, reload }) {
         <option key=${seconds} value=${seconds} selected=${seconds === interval}>${duration(seconds)}</option>`)}</select>`}<//>
     <${Check} label=${t("transfer.delete")} hint=${t("transfer.delete_hint")} name="delete" defaultChecked=${mirror?.delete} />
     ${limit.megabits === undefined ? html`<p class="hint">${t("transfer.limit_by_command", { limit: mirror.bandwidth })}</p>` : html`<div class="stack">
-      <${Field} label=${t("transfer.limit")} hint=${t("transfer.limit_hint")} name="megabits" type="number" min="0.001" step="any" defaultValue=${limit.megabits || ""} />
+      <${Field} label=${t("transfer.limit")} hint=${t("transfer.limit_hint")} name="megabits" type="number" min="0.08" max="7999" step="any" defaultValue=${limit.megabits || ""} />
       <div class="grid"><${Field} label=${t("line.from")} name="from" type="time" defaultValue=${limit.from} />
         <${Field} label=${t("line.to")} name="to" type="time" defaultValue=${limit.to} /></div></div>`}
     ${!mirror && html`<${Field} label=${t("transfer.name")} hint=${t("transfer.name_hint")} name="name" maxlength="63" ...${VERBATIM} />`}

@@ -18,4 +18,4 @@ export const ConnectionFields = () => html`
       ${(attributes) => html`<textarea ...${attributes} class="mono" rows="3" ...${VERBATIM}></textarea>`}<//></div></details>`;
 
 export const Check = ({ label, hint, ...attributes }) => html`
-  <label class="check"><input type="checkbox" ...${attributes} /><span>${label}${hint && html`<span class="hint"> ${hint}</span>`}</span></label>`;
+  <label class="check"><input type="checkbox" ...${attributes} /><span>${label}${hint && html`<br /><span class="hint">${hint}</span>`}</span></label>`;
