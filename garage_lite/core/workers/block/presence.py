@@ -75,6 +75,9 @@ class PresenceCheck:
                 await store.write([row for block in new for row in resync_rows(block, now_us)])
                 self._queue.queued(len(new))
                 self._queue.notify()
+            elif absent:
+                # Another worker may just be queueing them, and reports count only durable entries.
+                await store.replica.barrier()
             self._last = batch[-1]
             self.checked += len(batch)
             self.missing += len(absent)
