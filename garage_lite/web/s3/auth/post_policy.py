@@ -22,7 +22,7 @@ _EXEMPT_FIELDS: Final = frozenset(
 )
 """Fields that need no condition, in addition to those that start with x-ignore-."""
 _EXPIRATION: Final = re.compile(
-    r"(\d{4}-\d\d-\d\dT\d\d:\d\d):([0-5]\d|60)(?:[.,]\d+)?(Z|[+-]\d\d:\d\d)",
+    r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d):([0-5]\d|60)(?:[.,]\d+)?(Z|[+-]\d\d:\d\d)",
     re.ASCII | re.IGNORECASE,
 ).fullmatch
 

@@ -125,6 +125,7 @@ def test_documents_that_are_no_policies(text: str) -> None:
         "1970-01-01T02:01:00.0123456789+02:00",
         "1969-12-31T23:31:00-00:30",
         "1970-01-01T00:00:60Z",
+        "1970-01-01 00:01:00.000000+00:00",
     ],
 )
 def test_every_rfc_3339_expiration_is_read(text):
