@@ -195,6 +195,16 @@ async def test_no_access_is_granted_without_its_restrictions(lone, change):
     assert "Not taken over: bucket policy" in notes and "public:" not in notes
 
 
+async def test_changing_the_policy_here_does_not_take_the_website_down(lone):
+    deny = statement("Deny", Resource="arn:aws:s3:::photos/private/*")
+    settings = {"policy": policy(deny), "website": WEBSITE}
+    await run(lone, settings, server="garage-lite")
+    await access_of(lone).set_policy(photos(lone), None)
+    notes = await run(lone, settings, server="garage-lite")
+    assert photos(lone).website.value and photos(lone).policy.value is None
+    assert "conflict" in notes and "skipped" not in notes
+
+
 async def test_a_policy_needs_its_public_access_block(lone):
     await run(lone, {"policy": policy(statement()), "publicAccessBlock": errors.Denied()})
     assert photos(lone).policy.value is None

@@ -85,6 +85,8 @@ class BucketTakeover:
         self._is_imported = False
         """Whether the bucket was empty when an import from this source first used it."""
         self._withdrawn: list[str] = []
+        self._has_unusable_policy = False
+        """If so, what earlier imports granted may now allow more than the source does."""
 
     def notes(self) -> list[Note]:
         """Return the report. Call this last."""
@@ -169,11 +171,10 @@ class BucketTakeover:
         return await self._writer.take(name, wanted) or wanted is None
 
     async def _grant(self, name: str, refusal: str | None) -> None:
-        """Take over a setting that grants access. A refusal also withdraws an earlier import's."""
-        if refusal and self._wanted.get(name) is not None:
-            self._notes.skip(name, refusal)
-            self._wanted[name] = None
-        await self._take(name)
+        """Take over a setting that grants access."""
+        if refusal and self._has_unusable_policy and await self._writer.withdraw(name):
+            self._withdrawn.append(name)
+        await self._take(name, refusal)
 
     async def _take_restrictions(self) -> bool:
         """Take the public access block and the policy. Return whether all that they forbid at the
@@ -196,6 +197,7 @@ class BucketTakeover:
             policy = usable_policy(body, aliases, self._is_source_key)
         except MalformedPolicy as error:
             self._notes.skip(names.POLICY, error.message)
+            self._has_unusable_policy = True
             earlier = policy_of(bucket)
             if earlier is not None and not any(each.deny for each in earlier.statements):
                 await self._writer.take(names.POLICY, None)
