@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import groupby
 from typing import Final, NamedTuple
 
@@ -136,18 +137,19 @@ class RemoteSource:
         self, entry: Entry, span: tuple[int, int] | None = None
     ) -> AsyncIterator[Content]:
         start, end = span or (0, None)
+        version_id = entry.version_id or ""
+        get = partial(
+            self._client.get, self._bucket, entry.key, version_id=version_id, etag=entry.etag
+        )
         async with contextlib.AsyncExitStack() as stack:
             with self._reading():
-                head, chunks = await stack.enter_async_context(
-                    self._client.get(
-                        self._bucket,
-                        entry.key,
-                        version_id=entry.version_id or "",
-                        etag=entry.etag,
-                        start=start,
-                        end=end,
-                    )
-                )
+                try:
+                    head, chunks = await stack.enter_async_context(get(start=start, end=end))
+                except errors.Unsupported:
+                    if span is None:
+                        raise
+                    head, whole = await stack.enter_async_context(get())
+                    chunks = _within(whole, *span)
             if head.size not in (None, entry.size):
                 raise ObjectChanged("The object's size differs from the one in the listing.")
 
@@ -216,6 +218,15 @@ class RemoteSource:
         except ValueError:
             self._note(entry.key, "The retention was not kept: its mode or date is not valid.")
             return VersionLock(None, hold)
+
+
+async def _within(chunks: AsyncIterator[bytes], start: int, end: int) -> AsyncIterator[bytes]:
+    """Cut the bytes [start, end) from a whole object, for a server that ignores ranges."""
+    at = 0
+    async for chunk in chunks:
+        if piece := chunk[max(start - at, 0) : max(end - at, 0)]:
+            yield piece
+        at += len(chunk)
 
 
 def _grouped_by_key(page: Sequence[Listed], continued: str) -> list[Listed]:

@@ -289,7 +289,15 @@ async def test_versions_markers_and_locks_arrive_in_order(move):
     assert counted(await move.run(versions=True), "copied", "unchanged") == (0, 3)
     move.here.put_object(**move.bucket, Key="k", Body=b"written after the import")
     assert move.here.get_object(**move.bucket, Key="k")["Body"].read().startswith(b"written")
-    assert counted(await move.run(versions=True), "conflicts") == (1,)
+    move.put("zzz")
+
+    async def write_here():
+        move.here.put_object(**move.bucket, Key="zzz", Body=b"ours")
+
+    move.put("zzzz")
+    move.proxy.inject(before(write_here), target=r"/zzz\?")
+    move.proxy.inject(s3_error(412, "PreconditionFailed"), target="/zzzz")
+    assert counted(await move.run(versions=True), "conflicts", "copied") == (2, 1)
 
 
 async def test_the_quota_and_the_default_encryption_apply(move):
@@ -310,7 +318,7 @@ async def test_the_quota_and_the_default_encryption_apply(move):
     assert move.state(move.here) == encrypted
 
 
-async def test_a_source_with_another_order_odd_etags_and_no_part_sizes(move):
+async def test_a_source_with_another_order_odd_etags_and_neither_part_sizes_nor_ranges(move):
     for key in "abcd":
         move.put(key, key.encode())
     move.put_parts("parts", [5 * MIB, 1])
@@ -323,6 +331,15 @@ async def test_a_source_with_another_order_odd_etags_and_no_part_sizes(move):
 
     move.proxy.inject(rewrite(reverse), target="list-type", times=ALWAYS)
     move.proxy.inject(s3_error(501, "NotImplemented"), target="partNumber", times=ALWAYS)
+    whole = move.there.get_object(**move.bucket, Key="parts")["Body"].read()
+
+    def ignore_range(response):
+        response.line = "HTTP/1.1 200 OK"
+        response.set_header("content-range", None)
+        response.set_body(whole)
+
+    move.proxy.inject(cut_response(MIB + 1), target="/parts")
+    move.proxy.inject(rewrite(ignore_range), target="/parts", times=ALWAYS)
     job = await move.run()
     assert job["complete"] and sorted(note["key"] for note in job["notes"]) == ["a", "parts"]
     move.assert_equal()
