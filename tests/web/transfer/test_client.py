@@ -6,6 +6,7 @@ import socket
 import ssl
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -208,6 +209,56 @@ async def test_the_region_is_found_before_a_streamed_upload(w, refusal):
     async with S3Client(w.endpoint, w.clock) as client:
         await client.put("bucket", "k", chunks(b"abcd"), 4, {})
         assert await read(client, "k") == b"abcd"
+
+
+async def test_blanks_are_signed_as_they_are_if_the_server_insists(w):
+    signatures = []
+
+    async def like_garage(exchange):
+        signatures.append(exchange.request.header("authorization"))
+        refusal = faults.s3_error(403, "AccessDenied", Message="Forbidden: Invalid signature")
+        is_first = signatures[-1] == signatures[0]
+        await (refusal if is_first else faults.respond(200, headers={"etag": "e"}))(exchange)
+
+    w.proxy.inject(like_garage, method="PUT", times=ALWAYS)
+    now_us = w.clock.now_us()
+    stopped = SimpleNamespace(now_us=lambda: now_us)
+    async with S3Client(w.endpoint, stopped, backoff=QUICK) as client:
+        assert await client.put("bucket", "k", b"", 0, {"x-amz-meta-a": "b  c"}) == "e"
+    assert len(signatures) == 2
+
+
+async def test_a_header_that_http_cannot_carry_is_refused(w):
+    with pytest.raises(errors.Refused, match="header"):
+        await w.client.put("bucket", "k", b"", 0, {"x-amz-meta-a": "b\r\nc"})
+
+
+async def test_virtual_hosts_are_used_if_the_server_asks(tmp_path, monkeypatch):
+    resolve = socket.getaddrinfo
+
+    def on_loopback(host, port, *args, **options):
+        return resolve("127.0.0.1", port, socket.AF_INET, socket.SOCK_STREAM)
+
+    monkeypatch.setattr(socket, "getaddrinfo", on_loopback)
+    async with S3World(tmp_path, root_domain=".s3.test") as w, FaultyProxy(w.port) as proxy:
+        await w.call("PUT", "/bucket")
+        refusal = faults.s3_error(403, "SecondLevelDomainForbidden")
+        proxy.inject(refusal, target="^/bucket", times=ALWAYS)
+        endpoint = Endpoint(f"http://s3.test:{proxy.port}", w.key.id, w.key.secret)
+        async with S3Client(endpoint, w.clock) as client:
+            await client.put("bucket", "a//b", chunks(b"abcd"), 4, {})
+            assert await keys(client) == ["a//b"]
+
+
+async def test_a_name_that_does_not_resolve(monkeypatch):
+    def unknown(*args, **options):
+        raise socket.gaierror(socket.EAI_NONAME, "unknown")
+
+    monkeypatch.setattr(socket, "getaddrinfo", unknown)
+    endpoint = Endpoint("http://s3.test", "id", "secret")
+    async with S3Client(endpoint, OffsetClock(), backoff=QUICK) as client:
+        with pytest.raises(errors.NameNotFound, match="DNS"):
+            await client.list_buckets()
 
 
 async def test_listing_falls_back_to_version_1(w):

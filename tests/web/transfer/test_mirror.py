@@ -323,6 +323,17 @@ async def test_a_restart_aborts_the_unfinished_upload_and_resumes(p):
     await p.assert_equal()
 
 
+async def test_tags_arrive_whether_or_not_the_server_is_known_to_store_them(p):
+    keys = [f"k{number:02}" for number in range(2 * service.CONCURRENCY)]
+    for key in keys:
+        await p.put(key, headers={"x-amz-tagging": "a=b%20c"})
+    others_done = partial(until, lambda: p.proxy.count("PUT", f"/{keys[-1]}"))
+    p.proxy.inject(faults.before(others_done), method="PUT", target="/k00")
+    await p.add()
+    for key in keys:
+        assert await p.remote.get_tags("dst", key) == [("a", "b c")]
+
+
 async def test_a_server_without_tags_gets_the_objects_and_a_note(p):
     await p.put("k", headers={"x-amz-tagging": "a=b"})
     p.proxy.inject(faults.s3_error(501, "NotImplemented"), target="tagging", times=ALWAYS)

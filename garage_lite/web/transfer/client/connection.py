@@ -31,7 +31,12 @@ from garage_lite.web.transfer.client.bodies import Upload, read_chunks
 from garage_lite.web.transfer.client.documents import error_fields, http_time_ms
 from garage_lite.web.transfer.client.endpoint import REGION, Endpoint
 from garage_lite.web.transfer.client.errors import RemoteError, quoted
-from garage_lite.web.transfer.client.signing import UNSIGNED_PAYLOAD, query_string, signed_headers
+from garage_lite.web.transfer.client.signing import (
+    UNSIGNED_PAYLOAD,
+    has_blank_runs,
+    query_string,
+    signed_headers,
+)
 
 CONNECTIONS_MAX: Final = 32
 CONNECT_SECONDS: Final = 20.0
@@ -102,6 +107,8 @@ class Connection:
         self._backoff = backoff
         self._stall_s = stall_s
         self._default = _Route(endpoint.region or "us-east-1", endpoint.addressing == "virtual")
+        self._collapse_blanks = True
+        """The specification collapses blanks in signed headers, but Garage does not."""
         self._routes: dict[str, _Route] = {}
         """The buckets that the server has responded for."""
 
@@ -176,6 +183,7 @@ class Connection:
         route = self._routes.get(request.bucket, self._default)
         corrections = 2 if isinstance(request.body, bytes) else 0
         while True:
+            collapsed = self._collapse_blanks
             response = await self._send(request, route)
             if 200 <= response.status < 300:
                 self._remember(request.bucket, route)
@@ -187,7 +195,12 @@ class Connection:
             if better == route or not corrections:
                 if fields is not None:
                     self._remember(request.bucket, better)
-                raise self._error(response, fields)
+                error = self._error(response, fields)
+                is_refused = isinstance(error, errors.BadCredentials)
+                if is_refused and collapsed and has_blank_runs(request.headers):
+                    self._collapse_blanks = False
+                    raise errors.ServerFailed(error.message)  # The retry is signed the other way.
+                raise error
             route, corrections = better, corrections - 1
 
     def _remember(self, bucket: str, route: _Route) -> None:
@@ -229,6 +242,7 @@ class Connection:
             {**request.headers, "host": host},
             payload_hash,
             self._clock.now_us() // 1_000_000,
+            collapse_blanks=self._collapse_blanks,
         )
         url = URL(
             f"{self._endpoint.scheme}://{host}{path}{'?' if query else ''}{query}", encoded=True
@@ -242,6 +256,8 @@ class Connection:
                 raise data.failure from None
             # aiohttp's errors hold the request's headers, so they are not chained.
             raise connection_error(host, error) from None
+        except ValueError:
+            raise errors.Refused("A header has characters that HTTP cannot carry.") from None
         finally:
             if isinstance(data, Upload):
                 await data.stop()

@@ -27,6 +27,11 @@ def query_string(query: Mapping[str, str]) -> str:
     )
 
 
+def has_blank_runs(headers: Mapping[str, str]) -> bool:
+    """Return whether `collapse_blanks` can change the signature of these headers."""
+    return any("  " in value or "\t" in value for value in headers.values())
+
+
 def signed_headers(
     endpoint: Endpoint,
     region: str,
@@ -34,6 +39,8 @@ def signed_headers(
     headers: Mapping[str, str],
     payload_hash: str,
     now_s: int,
+    *,
+    collapse_blanks: bool = True,
 ) -> dict[str, str]:
     """Return `headers` with a signature. They must include the host.
 
@@ -43,7 +50,9 @@ def signed_headers(
     sent = {name.lower(): value.strip(" \t") for name, value in headers.items()}
     sent |= {"x-amz-date": timestamp, "x-amz-content-sha256": payload_hash}
     names = sorted(name for name in sent if name.startswith(_SIGNED))
-    lines = _BLANKS.sub(" ", "".join(f"{name}:{sent[name]}\n" for name in names))
+    lines = "".join(f"{name}:{sent[name]}\n" for name in names)
+    if collapse_blanks:
+        lines = _BLANKS.sub(" ", lines)
     canonical = "\n".join((*request_line, lines, ";".join(names), payload_hash))
     scope = f"{timestamp[:8]}/{region}/s3/aws4_request"
     digest = sha256(canonical.encode("utf-8", "surrogateescape")).hexdigest()

@@ -102,6 +102,8 @@ class _Copy:
     key: str
     headers: dict[str, str]
     tags: list[tuple[str, str]]
+    tags_in_upload: bool
+    """False until the server is known to store tags. They are then added after the upload."""
 
 
 class RemoteDestination:
@@ -193,7 +195,7 @@ class RemoteDestination:
         except _OtherEtag:
             self._record.other_etags = True
             await send()
-        if copy.tags and not self._has_tags:
+        if copy.tags and not copy.tags_in_upload:
             await self._retry(transfer, partial(self._sync_tags, copy))
         self._denials = 0
         return size
@@ -205,7 +207,8 @@ class RemoteDestination:
         # A storage class is only a label here, but there it would change the price or be refused.
         for name in (SOURCE_ETAG, "x-amz-storage-class"):
             headers.pop(name, None)
-        return _Copy(source, entry, transfer, self._prefix + entry.key, headers, tags)
+        key = self._prefix + entry.key
+        return _Copy(source, entry, transfer, key, headers, tags, bool(self._has_tags))
 
     @staticmethod
     def _has_content(copy: _Copy, head: Head) -> bool:
@@ -232,7 +235,7 @@ class RemoteDestination:
         headers = dict(copy.headers)
         if self._record.other_etags or predicted_etag != copy.entry.etag:
             headers[SOURCE_ETAG] = copy.entry.etag
-        if copy.tags and self._has_tags:  # Until that is known, `_sync_tags` adds them.
+        if copy.tags and copy.tags_in_upload:
             headers["x-amz-tagging"] = urlencode(copy.tags, quote_via=quote)
         return headers
 
