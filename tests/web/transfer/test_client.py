@@ -261,6 +261,15 @@ async def test_a_name_that_does_not_resolve(monkeypatch):
             await client.list_buckets()
 
 
+async def test_the_sealed_etag_of_a_directory_in_an_encrypting_minio(w):
+    etag = await w.client.put("bucket", "dir/", b"", 0, {})
+    sealed = f'"20000f00{"0" * 56}{etag}"'
+    w.proxy.inject(faults.rewrite(lambda r: r.set_header("etag", sealed)), times=ALWAYS)
+    assert await read(w.client, "dir/", etag=etag) == b""
+    with pytest.raises(errors.Changed):
+        await read(w.client, "dir/", etag="0" * 32)
+
+
 async def test_listing_falls_back_to_version_1(w):
     expected = await fill(w)
     w.proxy.inject(faults.s3_error(501, "NotImplemented"), target="list-type", times=ALWAYS)

@@ -15,6 +15,7 @@ from garage_lite.web.s3.protocol.xml import Element, MalformedXml, parse
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _CONTROL_REFERENCE: Final = re.compile(rb"&#(?:x0*(1?[0-9a-fA-F])|0*([12]?[0-9]|3[01]));")
+_SEALED_ETAG: Final = re.compile("20000f00[0-9a-f]{88}")
 _STAND_INS: Final = 0xFDD0
 """The first of 32 Unicode noncharacters, which carry control characters through expat."""
 _RESTORE: Final = {_STAND_INS + code: code for code in range(32)}
@@ -87,7 +88,10 @@ def _number(text: str) -> int | None:
 
 
 def bare_etag(text: str) -> str:
-    return text.strip().removeprefix("W/").strip('"')
+    """Remove the quotes. For an encrypted key that ends with a slash, MinIO sends a sealed ETag,
+    but lists only its last 32 digits."""
+    etag = text.strip().removeprefix("W/").strip('"')
+    return etag[-32:] if _SEALED_ETAG.fullmatch(etag) else etag
 
 
 def http_time_ms(text: str) -> int | None:

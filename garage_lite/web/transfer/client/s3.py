@@ -322,7 +322,9 @@ class S3Client:
     ) -> Head:
         """Raises Missing, or Changed if `etag` is given and is not the object's."""
         query = _given({"versionId": version_id, "partNumber": str(part_number or "")})
-        reply = await self._connection.fetch(Request("HEAD", bucket, key, query, _if_match(etag)))
+        reply = await self._connection.fetch(
+            Request("HEAD", bucket, key, query, _if_match(key, etag))
+        )
         return self._expect(Head(reply.headers), etag)
 
     def _expect(self, head: Head, etag: str) -> Head:
@@ -347,7 +349,7 @@ class S3Client:
         Raises Missing, or Changed if `etag` is given and is not the object's.
         """
         query = _given({"versionId": version_id, "partNumber": str(part_number or "")})
-        headers = _if_match(etag)
+        headers = _if_match(key, etag)
         if start or end is not None:
             headers["range"] = f"bytes={start}-{'' if end is None else end - 1}"
         request = Request("GET", bucket, key, query, headers)
@@ -454,8 +456,9 @@ def _given(query: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in query.items() if value}
 
 
-def _if_match(etag: str) -> dict[str, str]:
-    return {"if-match": f'"{etag}"'} if etag else {}
+def _if_match(key: str, etag: str) -> dict[str, str]:
+    """For a key that ends with a slash, only the response's ETag is checked. See `bare_etag`."""
+    return {"if-match": f'"{etag}"'} if etag and not key.endswith("/") else {}
 
 
 def _digest(body: bytes) -> dict[str, str]:
