@@ -18,7 +18,7 @@ from garage_lite.web.transfer.client.backoff import Backoff
 from garage_lite.web.transfer.client.endpoint import Endpoint
 from garage_lite.web.transfer.client.s3 import S3Client
 from garage_lite.web.transfer.engine.retry import Retrier
-from garage_lite.web.transfer.mirror import destination, service
+from garage_lite.web.transfer.mirror import destination, service, uploads
 from garage_lite.web.transfer.mirror import record as records
 from garage_lite.web.transfer.mirror.destination import SOURCE_ETAG
 from garage_lite.web.transfer.mirror.loader import MirrorLoader
@@ -319,6 +319,21 @@ async def test_a_restart_aborts_the_unfinished_upload_and_resumes(p):
     assert len([each async for each in p.remote.list_uploads("dst")]) == 1
     p.proxy.heal()
     await p.restart()
+    await p.finished()
+    await p.assert_equal()
+
+
+async def test_pausing_aborts_the_upload_and_resuming_finishes_it(p, monkeypatch):
+    monkeypatch.setattr(uploads, "ABORT_SECONDS", 120)
+    await p.put_parts("large")
+    stalled = p.proxy.inject(faults.stall, target="partNumber=2")
+    await p.mirrors.create(p.settings())
+    await until(lambda: stalled.hits)
+    await p.mirrors.update("m", {"paused": True}, {})
+    assert [each async for each in p.remote.list_uploads("dst")] == []
+    with pytest.raises(InvalidArgument, match="paused"):
+        await p.run()
+    await p.mirrors.update("m", {"paused": False}, {})
     await p.finished()
     await p.assert_equal()
 

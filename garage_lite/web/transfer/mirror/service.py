@@ -167,10 +167,10 @@ class Mirrors:
                 getattr(old, each) != getattr(new, each)
                 for each in ("endpoint", "delete", "paused")
             )
-            if restart:
-                await cancel_and_wait(mirror.task)
             before = record.requested, record.since_ms
             try:
+                if restart:
+                    await cancel_and_wait(mirror.task)
                 record.settings, record.requested = new, record.requested or restart
                 if old.paused and not new.paused:
                     record.since_ms = self.now_ms()
