@@ -124,7 +124,7 @@ def runtime_settings(version: str) -> dict[str, Any]:
         "Env": ["PATH=/usr/bin", "LANG=C.UTF-8", f"GARAGE_LITE_VOLUME={VOLUME}"],
         # The kernel drops signals to process 1 until it has handlers, so without tini a SIGTERM
         # during startup would be lost.
-        "Entrypoint": ["/usr/bin/tini", "-s", "--", "garage-lite"],
+        "Entrypoint": ["/usr/bin/tini", "--", "garage-lite"],
         "Cmd": ["server"],
         "WorkingDir": "/",
         "Volumes": {VOLUME: {}},
