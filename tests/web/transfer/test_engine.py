@@ -133,6 +133,17 @@ async def test_an_outage_stops_the_run_instead_of_failing_every_key():
     assert source.listed < 100
 
 
+@pytest.mark.parametrize(("failing", "is_worth_repeating"), [("a", True), ("b", False)])
+async def test_a_run_tells_whether_an_outage_has_ended(failing, is_worth_repeating):
+    source, destination, report = Side({"a": "x", "b": "x"}), Side(), Report()
+    destination.faults[failing] = [TemporaryError("down")]
+    arguments = source, destination, report, "b", RunOptions(concurrency=1), Retrier(report, ())
+    assert await copy_bucket(*arguments) is is_worth_repeating
+    destination.order = sorted(destination.etags)
+    assert await copy_bucket(*arguments) is False
+    assert (report.counts("b").copied, report.counts("b").failed, report.failures) == (2, 0, [])
+
+
 async def test_nested_retries_do_not_multiply():
     report, attempts = Report(), []
     retry = Retrier(report, (0, 0))

@@ -65,14 +65,15 @@ async def copy_bucket(
     bucket: str,
     options: RunOptions,
     retry: Retrier | None = None,
-) -> None:
+) -> bool:
     """Copy what differs, and record the outcome of every key in the report under `bucket`.
 
-    Raises TransferError if the run had to stop before the last key. It may then be called again
-    with the same report.
+    Return whether keys failed during an outage that has since ended, so that another run is worth
+    it. Raises TransferError if the run had to stop before the last key. It may be called again with
+    the same report.
     """
     report.start_over(bucket)
-    await _Run(source, destination, report, bucket, options, retry or Retrier(report)).run()
+    return await _Run(source, destination, report, bucket, options, retry or Retrier(report)).run()
 
 
 def _size(history: History) -> int:
@@ -130,8 +131,9 @@ class _Run:
         self._key_ended = asyncio.Event()
         self._error: BaseException | None = None
         self._failures_in_a_row = 0
+        self._has_recovered = False
 
-    async def run(self) -> None:
+    async def run(self) -> bool:
         try:
             async with (
                 aclosing(self._source.listing()) as wanted,
@@ -147,6 +149,7 @@ class _Run:
         finally:
             await cancel_and_wait(*self._running.values())
         self._counts.total, self._counts.total_bytes = self._counts.done, self._counts.done_bytes
+        return self._has_recovered
 
     async def _dispatch(self, pair: Pair) -> None:
         self._raise_error()
@@ -188,6 +191,7 @@ class _Run:
         counts, transfer = self._counts, _KeyTransfer(self._report, self._bucket, pair, self._retry)
         try:
             await (self._copy(pair, transfer) if pair.wanted else self._delete(pair.key))
+            self._has_recovered |= self._failures_in_a_row > 0
             self._failures_in_a_row = 0
         except ObjectGone:
             counts.gone += 1

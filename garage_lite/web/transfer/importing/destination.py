@@ -61,6 +61,7 @@ from garage_lite.web.transfer.importing.writer import (
 
 T = TypeVar("T")
 
+SAME_CONTENT: Final = "The same content was already here, and keeps its own time and metadata."
 _CONFLICT: Final = (
     "A different object was written here or came from another source. It was kept (--overwrite"
     " replaces it)."
@@ -183,7 +184,7 @@ class LocalDestination:
         if plan.missing and not self._options.overwrite:
             if current is not None and not self._is_imported(current):
                 if len(wanted) == 1 and has_same_content(wanted[0], found[0]):
-                    transfer.note("The same content was already here, and keeps its own metadata.")
+                    transfer.note(SAME_CONTENT)
                     return None
                 raise ObjectConflict(_CONFLICT)
             await self._check_null_version(key)

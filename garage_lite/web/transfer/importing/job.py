@@ -27,7 +27,7 @@ from garage_lite.web.transfer.engine.interfaces import FatalError, TemporaryErro
 from garage_lite.web.transfer.engine.retry import PAUSES_SECONDS, Retrier
 from garage_lite.web.transfer.engine.run import RunOptions, copy_bucket, count_source
 from garage_lite.web.transfer.importing.context import ImportContext
-from garage_lite.web.transfer.importing.destination import LocalDestination
+from garage_lite.web.transfer.importing.destination import SAME_CONTENT, LocalDestination
 from garage_lite.web.transfer.importing.probe import endpoint_of, garage_takeover
 from garage_lite.web.transfer.importing.record import (
     BucketRecord,
@@ -48,6 +48,8 @@ from garage_lite.web.transfer.takeover.service import BucketTakeover
 
 log = logging.getLogger(__name__)
 
+_PASSES_MAX: Final = 2
+"""The second pass copies the keys that failed during a short outage."""
 _VERSIONED: Final = re.compile(rb"<Status>\s*(Enabled|Suspended)")
 
 
@@ -249,4 +251,11 @@ class ImportJob:
         catalog = context.access.catalog
         destination = LocalDestination(target, catalog, bucket_id, options, self._retry)
         source = self._source(name, options.versions)
-        await copy_bucket(source, destination, self._report, name, RunOptions(), self._retry)
+        report = self._report
+        for _ in range(_PASSES_MAX):
+            # Every pass finds these objects again.
+            report.notes = [
+                n for n in report.notes if (n.bucket, n.message) != (name, SAME_CONTENT)
+            ]
+            if not await copy_bucket(source, destination, report, name, RunOptions(), self._retry):
+                return

@@ -188,7 +188,7 @@ async def test_everything_is_kept_despite_faults_and_a_second_run_copies_only_ch
     inject(disconnect, target="/folder/", times=2)
     inject(cut_response(100_000), target="/blocks", times=2)
     inject(rewrite(flip_a_bit), target="a%20b")
-    status, text = await move.cli("import", f"127.0.0.1:{move.proxy.port}/{move.name}")
+    status, text = await move.cli("import", f"{move.proxy.url}/{move.name}/")
     assert status == 0 and "7 object(s) copied" in text and "bucket allow" in text, text
     assert all(rule.hits == rule.times for rule in move.proxy.rules)
     move.allow()
@@ -376,6 +376,7 @@ async def test_an_import_resumes_after_a_restart(move, end):
 async def test_canceling_leaves_no_partial_object_and_no_credentials(move):
     move.put("slow", noise(2 * MIB))
     move.proxy.inject(cut_response(MIB + 5, then_stall=True), target="/slow")
+    move.proxy.inject(stall, target="/slow", times=ALWAYS)
     assert (await move.cli("import", move.proxy.url, "--bucket", move.name, "--detach"))[0] == 0
     job = (await move.call("ListImports"))[0]
     await move.until(job, lambda job: job["counts"]["doneBytes"] > MIB and job["counts"]["total"])
@@ -391,7 +392,9 @@ async def test_canceling_leaves_no_partial_object_and_no_credentials(move):
 
 
 async def test_an_unusable_source_is_named_and_nothing_changes(move):
-    assert move.name in (await move.call("ListImportSourceBuckets", move.access))["buckets"]
+    typed = move.access | {"url": f"127.0.0.1:{move.source.s3_port}"}
+    found = await move.call("ListImportSourceBuckets", typed)
+    assert found["url"] == move.source.endpoint and move.name in found["buckets"]
     earlier = await move.call("ListImports"), await move.call("ListBuckets")
     for words, secret, cause in (
         ([move.proxy.url], "", "SOURCE_SECRET_ACCESS_KEY"),
