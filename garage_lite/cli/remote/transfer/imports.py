@@ -137,7 +137,7 @@ async def _follow(api: Api, job: Job) -> Job:
                 unlogged = 0
             await asyncio.sleep(pause)
             unlogged += pause
-            pause = min(1.2 * pause, _POLL_SECONDS_MAX)
+            pause = min(1.03 * pause, _POLL_SECONDS_MAX)
             job = next((one for one in await api.call("ListImports") if one["id"] == job["id"]), {})
             if not job:
                 raise CommandFailed("The node no longer knows this import.")
