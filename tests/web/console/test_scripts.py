@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 import garage_lite
+from garage_lite.web.console.state.static_files import DEFERRED_TEXTS
 
 STATIC = Path(garage_lite.__file__).parent / "web" / "console" / "static"
 
@@ -91,6 +92,19 @@ def modules() -> dict[str, str]:
 
 def test_imports_resolve_and_have_no_cycle(modules: dict[str, str]) -> None:
     assert problems(modules) == []
+
+
+def test_the_overview_and_the_wizard_use_no_deferred_text(modules: dict[str, str]) -> None:
+    waiting = ["panels/overview.js", *(name for name in modules if "loadTexts(" in modules[name])]
+    loaded = set()
+    while waiting:
+        if (module := waiting.pop()) not in loaded:
+            loaded.add(module)
+            for _, path in STATIC_IMPORT.findall(modules[module]):
+                waiting.append(posixpath.normpath(posixpath.join(posixpath.dirname(module), path)))
+    keys = {key for name in loaded for key in re.findall(r'["`](\w+\.[\w$])', modules[name])}
+    assert len(keys) > 50
+    assert [key for key in keys if key.startswith(DEFERRED_TEXTS)] == []
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,13 @@ _TYPES: Final = {
     ".txt": "text/plain; charset=utf-8",
 }
 """The file types that are served. Other files, such as the list of vendored libraries, are not."""
+_PANEL_SECTIONS: Final = """
+    about access alerts audit box bucket buckets cors deleting encryption files guard invite
+    keys lifecycle limit line moving names nearby notify password preview quotas reach reclaim
+    remove role sessions setup sharing staged targets tokens update website
+"""
 DEFERRED_TEXTS: Final = (
+    *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "cluster_key.",
     "domain.",
     "key_import.",
