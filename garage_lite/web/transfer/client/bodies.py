@@ -16,6 +16,8 @@ from garage_lite.web.transfer.client.errors import Stalled, Truncated, Unreachab
 
 WRITE_BYTES: Final = 128 * 1024
 """The most that is handed to the socket at once, so that a slow link is not taken for a stall."""
+LARGE_RECEIVE_BYTES: Final = 512 * 1024
+"""Bytes for each socket read of a large response. The node's default suits many small requests."""
 
 
 class Upload(aiohttp.Payload):
@@ -88,6 +90,9 @@ class Upload(aiohttp.Payload):
 async def read_chunks(response: aiohttp.ClientResponse, host: str) -> AsyncIterator[bytes]:
     """Yield a response's body as it arrives. Raises Truncated or Stalled."""
     received = 0
+    transport = response.connection.transport if response.connection else None
+    if (response.content_length or 0) > 2 * LARGE_RECEIVE_BYTES and hasattr(transport, "max_size"):
+        transport.max_size = LARGE_RECEIVE_BYTES  # type: ignore[union-attr]
     try:
         while chunk := await response.content.readany():
             received += len(chunk)
