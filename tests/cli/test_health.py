@@ -27,7 +27,7 @@ def test_events(node: FakeNode, cli: Cli) -> None:
         "",
     )
     node.answers["ListClusterEvents"] = [{**OFF, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
-    assert "attic is back, or has no role any more." in cli("events")[1]
+    assert "attic is back online or no longer has a role." in cli("events")[1]
 
 
 def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) -> None:
@@ -47,7 +47,7 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
     node.answers["ListClusterTroubles"]["troubles"] = [{**OFF, "actions": actions}]
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 2 of 3. Reading works, writing works." in out
-    assert "attic is off" in out and "Let cellar take its place." in out
+    assert "attic is off" in out and "Replace it with cellar." in out
     assert "Not now: fewer nodes than copies would be left" in out
 
 
@@ -74,7 +74,7 @@ def test_reachable(node: FakeNode, cli: Cli) -> None:
     }
     code, out, _ = cli("node", "reachable")
     assert code == 1 and "8.8.4.4:3901 from node cdcdcdcdcdcdcdcd: no answer" in out
-    assert "Forward TCP port 3901" in out
+    assert "forward TCP port 3901" in out
 
 
 def test_a_kit_is_written_for_its_owner_and_never_over_another(

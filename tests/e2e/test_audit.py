@@ -15,7 +15,7 @@ def test_what_was_changed_is_told(page: Page, node: ConsoleNode) -> None:
     client = Client(node)
     client.ask("POST", f"{client.bucket('on-record')}/delete", {"keys": ["old.txt"]})
     page.goto(f"{node.url}/#/settings")
-    expect(page.get_by_role("heading", name="What was changed")).to_be_visible()
+    expect(page.get_by_role("heading", name="Audit log")).to_be_visible()
     expect(page.get_by_text("CreateBucket").first).to_be_visible()
     expect(page.get_by_text("Files deleted")).to_be_visible()
     check_accessible(page)

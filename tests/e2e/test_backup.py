@@ -131,7 +131,7 @@ def old(browser, tmp_path_factory):
         expect(page.locator("dialog [role=alert]")).to_contain_text("same disk as the data")
         page.get_by_role("radio", name="WD Elements").check()
         schedule(page)
-        expect(page.get_by_text("Last good backup:")).to_be_visible(**SLOW)
+        expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
 
         next(contents.glob("*/*/blocks/*/*")).write_bytes(b"damaged")
         press(page, "Verify the backup")
@@ -144,14 +144,14 @@ def old(browser, tmp_path_factory):
         machine.plug(disk)  # The node notices this, and its run repairs the damage.
         expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
         press(page, "Verify the backup")
-        expect(page.get_by_text("Every file of the backup was intact")).to_be_visible(**SLOW)
+        expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
 
-        press(page, "Switch backups off")
+        press(page, "Turn off backups")
         schedule(page)
         expect(page.get_by_text("Scheduled backups are off.")).to_be_visible()
         assert disk.mounted is None and (contents / "Holidays").exists()
         page.reload()
-        expect(page.locator("li", has_text="Switch backups off")).to_be_visible()
+        expect(page.locator("li", has_text="Turn off backups")).to_be_visible()
     return SimpleNamespace(contents=contents, key=key)
 
 
@@ -187,7 +187,9 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         expect(page.get_by_role("alert")).to_contain_text("disk is not connected", **SLOW)
         machine.plug(disk)
         press(page, "Restore")
-        expect(page.get_by_role("heading", name="Your node is restored")).to_be_visible(**SLOW)
+        expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(
+            **SLOW
+        )
         assert "/backup-" in disk.mounted
     box.restart()
     wait_for_node(box)
@@ -212,7 +214,7 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         claim(page, box)
         page.get_by_role("link", name="Restore from a backup disk").click()
         for typed, message in (
-            ("usb", "beginning with /"),
+            ("usb", "starting with /"),
             (contents / "Holidays", "not a Garage Lite backup"),
             (newer.parent, "newer version"),
             (contents, None),
@@ -231,7 +233,9 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         before = setup.read_bytes()
 
         def cut_power_before_the_commit():
-            expect(page.get_by_role("heading", name="Your node is restored")).to_be_visible(**SLOW)
+            expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(
+                **SLOW
+            )
             page.goto("about:blank")
             box.kill()
             box.config.rename(f"{box.config}.restored")
@@ -240,7 +244,7 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         page.get_by_label("Keep the password").check()
         page.get_by_label("Restore everything that is intact").check()
         restore_into(page, box.storage)
-        expect(page.get_by_text("The backup lacked some data")).to_be_visible(**SLOW)
+        expect(page.get_by_text("Some data was missing from the backup")).to_be_visible(**SLOW)
         cut_power_before_the_commit()
         shutil.copytree(old.contents, contents, dirs_exist_ok=True)
         (box.storage / "meta/restore-in-progress").write_text(f'"{box.storage}/data"\n')

@@ -45,13 +45,15 @@ def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox)
         page.context.add_cookies([{"name": "gl_s", "value": box.log_in(), "url": box.url}])
         page.goto(f"{box.url}/#/settings")
         own = page.locator("section", has=page.get_by_role("heading", name="This machine"))
-        expect(own.get_by_text("No time server has set it")).to_be_visible()
+        expect(own.get_by_text("The clock is not synchronized")).to_be_visible()
         own.scroll_into_view_if_needed()
         picture(page, "settings-box")
         machine.synchronised = True  # the network came up a moment before the click
         watched.tolerated = ["400 (Bad Request)"]
         own.get_by_role("button", name="Set the clock").click()
-        expect(page.get_by_text("Time servers keep this clock right already.")).to_be_visible()
+        expect(
+            page.get_by_text("The clock is already synchronized with time servers.")
+        ).to_be_visible()
         assert not any(words[0] == "systemd-run" for words in machine.ran)
         machine.synchronised = False
         own.get_by_role("button", name="Set the clock").click()
@@ -62,24 +64,24 @@ def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox)
             page.wait_for_timeout(50)
         assert abs(machine.clock - time.time()) < 60
 
-        own.get_by_role("button", name="Join a Wi-Fi").click()
+        own.get_by_role("button", name="Connect to Wi-Fi").click()
         dialog = page.get_by_role("dialog")
-        dialog.get_by_label("Name of the network").fill("Café #1")
-        dialog.get_by_label("Its password").fill("correct horse")
+        dialog.get_by_label("Network name (SSID)").fill("Café #1")
+        dialog.get_by_label("Wi-Fi password").fill("correct horse")
         dialog.get_by_label("Country").fill("fr")
         check_accessible(page)
         picture(page, "settings-wifi")
-        dialog.get_by_role("button", name="Join a Wi-Fi").click()
-        expect(page.get_by_text("The box joins the network.")).to_be_visible()
+        dialog.get_by_role("button", name="Connect to Wi-Fi").click()
+        expect(page.get_by_text("The box is connecting to the network.")).to_be_visible()
         joined = machine.files["/etc/wpa_supplicant/wpa_supplicant-wlan0.conf"]
         assert joined.startswith("country=FR\n") and "Café #1".encode().hex() in joined
 
         page.set_viewport_size({"width": 360, "height": 740})
-        own.get_by_role("button", name="Switch off").click()
+        own.get_by_role("button", name="Shut down").click()
         check_accessible(page)
         check_fits(page)
         picture(page, "settings-off")
-        page.get_by_role("dialog").get_by_role("button", name="Switch off").click()
+        page.get_by_role("dialog").get_by_role("button", name="Shut down").click()
         expect(page.get_by_text("Unplug it once")).to_be_visible()
         assert machine.ended == "poweroff"
 
@@ -90,5 +92,5 @@ def test_where_nobody_is_root(browser: Browser, node: ConsoleNode) -> None:
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
         page.goto(f"{node.url}/#/settings")
         own = page.locator("section", has=page.get_by_role("heading", name="This machine"))
-        expect(own.get_by_text("Its clock shows")).to_be_visible()
+        expect(own.get_by_text("System time:")).to_be_visible()
         expect(own.get_by_role("button")).to_have_count(0)

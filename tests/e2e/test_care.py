@@ -25,7 +25,7 @@ def client(node: ConsoleNode) -> Client:
 
 def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: ConsoleNode) -> None:
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Make a recovery kit")).to_be_visible()
+    expect(page.get_by_text("Create a recovery kit")).to_be_visible()
     page.get_by_role("link", name="Recovery kit").click()
     with page.expect_download() as download:
         page.get_by_role("button", name="Download recovery kit").click()
@@ -33,12 +33,12 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
     assert len(phrase.split()) == 6
     kit = Path(download.value.path()).read_text()
     assert kit.startswith("Recovery kit of") and phrase not in kit
-    assert '"Bring a lost node back"' in kit, "as the setup calls it"
+    assert '"Recover a lost node"' in kit, "as the setup calls it"
     page.get_by_role("button", name="Done").click()
-    expect(page.get_by_text("The last kit is up to date.")).to_be_visible()
+    expect(page.get_by_text("Your latest recovery kit is up to date.")).to_be_visible()
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("What happened")).to_be_visible()
-    expect(page.get_by_text("Make a recovery kit")).to_have_count(0)
+    expect(page.get_by_text("Recent events")).to_be_visible()
+    expect(page.get_by_text("Create a recovery kit")).to_have_count(0)
 
 
 @pytest.fixture
@@ -67,11 +67,11 @@ def receiver() -> Iterator[tuple[str, list[bytes]]]:
 def test_alerts_arrive(page: Page, node: ConsoleNode, receiver: tuple[str, list[bytes]]) -> None:
     address, got = receiver
     page.goto(f"{node.url}/#/settings")
-    page.get_by_role("button", name="Set up a web address").click()
-    page.get_by_label("Address", exact=True).fill(address)
+    page.get_by_role("button", name="Add a webhook").click()
+    page.get_by_label("Webhook URL").fill(address)
     page.get_by_role("button", name="Save").click()
-    page.get_by_role("button", name="Send a test").click()
-    expect(page.get_by_text("The test was sent: To a web address")).to_be_visible()
+    page.get_by_role("button", name="Send a test alert").click()
+    expect(page.get_by_text("Test alert sent: Webhook")).to_be_visible()
     assert b"This is a test alert" in got[0]
 
 
@@ -83,8 +83,8 @@ def test_an_invitation_is_made_and_taken_back(
     text = page.get_by_role("dialog").locator("code").inner_text()
     assert text.startswith("GL1")
     page.get_by_role("button", name="Done").click()
-    page.get_by_role("button", name="Take back").click()
-    expect(page.get_by_text("Open invitations")).to_have_count(0)
+    page.get_by_role("button", name="Revoke").click()
+    expect(page.get_by_text("Pending invitations")).to_have_count(0)
     assert client.ask("GET", "/v2/ListClusterInvitations") == []
 
 
@@ -126,14 +126,14 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
 
     page.route("**/v2/ListClusterTroubles", answer)
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("old-pi is off or can't be reached.")).to_be_visible()
-    expect(page.get_by_text("Everything works")).to_have_count(0)
+    expect(page.get_by_text("old-pi is offline or unreachable.")).to_be_visible()
+    expect(page.get_by_text("Everything is working")).to_have_count(0)
     page.get_by_text("What you can do", exact=True).click()
     check_accessible(page)
     picture(page, "advice")
-    page.get_by_role("button", name="Do this").click()
-    page.get_by_role("dialog").get_by_role("button", name="Do this").click()
-    expect(page.get_by_role("heading", name="Prepared changes")).to_be_visible()
+    page.get_by_role("button", name="Continue").click()
+    page.get_by_role("dialog").get_by_role("button", name="Continue").click()
+    expect(page.get_by_role("heading", name="Staged changes")).to_be_visible()
     expect(page.get_by_text("becomes: cellar, 100 GB")).to_be_visible()
     assert client.ask("GET", "/v2/GetClusterLayout")["version"] == 1, "it is not applied yet"
 
@@ -146,7 +146,7 @@ def test_who_is_off_is_told_also_when_too_few_are_on(
     few = {"code": "ServiceUnavailable", "message": "1 of the 2 nodes needed answered"}
     page.route("**/v2/GetClusterStatistics", lambda route: route.fulfill(status=503, json=few))
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Some files can’t be read or written now")).to_be_visible()
+    expect(page.get_by_text("Some files can’t be read or written right now")).to_be_visible()
     expect(page.get_by_role("link", name="Manage nodes")).to_be_visible()
 
 
@@ -177,7 +177,7 @@ def test_it_says_how_long_data_will_be_on_the_move(
     page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
     page.route("**/v2/GetClusterLayoutHistory", lambda route: route.fulfill(json=moves))
     page.goto(f"{node.url}/#/nodes")
-    moving = page.get_by_role("status").filter(has_text="Data is moving to layout 2")
+    moving = page.get_by_role("status").filter(has_text="Moving data to layout 2")
     expect(moving).to_contain_text("5,000 blocks left. About 2 hours to go.")
     expect(page.get_by_text("On, copying: 2 hours to go")).to_be_visible()
 
@@ -192,8 +192,10 @@ def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):
     page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
     page.route("**/v2/GetClusterLayoutHistory", lambda route: route.fulfill(json=moves))
     page.goto(f"{node.url}/#/nodes")
-    moving = page.get_by_role("status").filter(has_text="Data is moving to layout 2")
-    expect(moving).to_contain_text("Off: attic. The change waits for attic: switch it on again.")
+    moving = page.get_by_role("status").filter(has_text="Moving data to layout 2")
+    expect(moving).to_contain_text(
+        "Offline: attic. The layout change is waiting for attic. Turn it back on."
+    )
     assert "attic" not in moving.inner_text().split("Still copying:")[1]
 
 
@@ -205,6 +207,6 @@ def test_no_copies_are_promised_that_are_still_being_made(
     found["durability"] |= {"survival": "reads_and_writes", "copies": 3, "places": 3}
     page.route("**/v2/ListClusterTroubles", lambda route: route.fulfill(json=found))
     page.goto(f"{node.url}/#/")
-    said = page.get_by_role("status").filter(has_text="Working, and still copying data")
-    expect(said).to_contain_text("attic is still getting its copies. Wait for that", timeout=15_000)
+    said = page.get_by_role("status").filter(has_text="Running, and still copying data")
+    expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
     expect(said).to_contain_text("only once every node is on and has all its copies. 3 copies")

@@ -70,7 +70,7 @@ def test_only_neighbours_without_a_proxy_may_claim(box: Appliance) -> None:
     fields = urlencode({"code": box.setup_code(), "password": PASSWORD})
     for header in ("X_Forwarded_For", "Forwarded", "X_Forwarded_Host"):
         status, text = answer(box, "POST", "/setup/claim", fields, **{header: "192.168.1.5"})
-        assert status == 403 and "its own network" in text
+        assert status == 403 and "its local network" in text
     assert answer(box, "POST", "/setup/claim", fields, Host="evil.example")[0] == 421
     assert answer(box, "POST", "/setup/claim", fields, Origin="http://evil.example")[0] == 403
 
@@ -80,7 +80,7 @@ def test_a_weak_password_is_refused_and_the_code_kept(browser: Browser, box: App
         watched.tolerated = ["400 (Bad Request)"]
         page.goto(box.url)
         claim(page, box.setup_code(), "garage2026")
-        expect(page.get_by_role("alert")).to_contain_text("Many people try this password")
+        expect(page.get_by_role("alert")).to_contain_text("This password is too common")
         expect(page.get_by_label("Setup code")).to_have_value(box.setup_code())
         assert "garage2026" not in page.url
 
@@ -90,7 +90,7 @@ def test_ten_wrong_codes_make_a_visible_pause(browser: Browser, box: Appliance) 
         watched.tolerated = ["403 (Forbidden)", "429 (Too Many Requests)"]
         page.goto(box.url)
         claim(page, "AAAA-AAAA")
-        expect(page.get_by_role("alert")).to_contain_text("You have 9 more tries")
+        expect(page.get_by_role("alert")).to_contain_text("You have 9 attempts left")
         wrong = urlencode({"code": "AAAA-AAAB", "password": PASSWORD})
         statuses = [answer(box, "POST", "/setup/claim", wrong)[0] for _ in range(9)]
         assert statuses == [403] * 8 + [429]
@@ -111,9 +111,7 @@ def test_the_second_claimer_is_told(browser: Browser, box: Appliance) -> None:
         claim(page, code)
         expect(page).to_have_url(f"{box.url}/setup/storage", timeout=30_000)
         claim(late, code)
-        expect(late.get_by_role("heading", level=1)).to_contain_text(
-            "Somebody else", timeout=30_000
-        )
+        expect(late.get_by_role("heading", level=1)).to_contain_text("Someone else", timeout=30_000)
 
 
 def test_a_forgotten_password_is_replaced_at_the_box(browser: Browser, box: Appliance) -> None:
@@ -123,6 +121,6 @@ def test_a_forgotten_password_is_replaced_at_the_box(browser: Browser, box: Appl
     with opened(browser) as (page, _):
         page.goto(f"{box.url}/login")
         expect(page.get_by_role("heading", level=1)).to_have_text("Set a password for this node")
-        expect(page.get_by_text("stay as they are")).to_be_visible()
+        expect(page.get_by_text("are not affected")).to_be_visible()
         claim(page, code, "another good password")
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")

@@ -16,7 +16,12 @@ def client_of(box):
     config = ("-c", str(box.config))
     told = box.command(*config, "key", "create", "app")
     box.command(*config, "bucket", "allow", "first", "--key", "app", "--read", "--write")
-    key = Key(*(re.search(rf"{name}:\s*(\S+)", told)[1] for name in ("Key ID", "Secret key")))
+    key = Key(
+        *(
+            re.search(rf"{name}:\s*(\S+)", told)[1]
+            for name in ("Access key ID", "Secret access key")
+        )
+    )
     return closing(boto_client(Site(f"http://127.0.0.1:{box.s3_port}", key)))
 
 
@@ -34,7 +39,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             page.goto(f"{box.url}/#/settings")
             press(page, "Rotate the key")
             press(page, "Create a new key")
-            expect(page.get_by_text("in no kit or backup")).to_have_count(2, **SLOW)
+            expect(page.get_by_text("not in any kit or backup")).to_have_count(2, **SLOW)
             with page.expect_download() as download:
                 press(page, "Download recovery kit")
             phrase = page.get_by_role("dialog").locator("code").inner_text()

@@ -123,22 +123,22 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     expect(owner).not_to_be_checked()
     owner.check()
     tabs.get_by_role("link", name="Website").click()
-    page.get_by_role("checkbox", name="Show this bucket").check()
-    page.get_by_label("Page for what is not there").fill("404.html")
+    page.get_by_role("checkbox", name="Publish this bucket").check()
+    page.get_by_label("Error document").fill("404.html")
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_text("This node itself shows no websites")).to_be_visible()
+    expect(page.get_by_text("This node does not serve websites")).to_be_visible()
     expect(page.get_by_text("Saved").first).to_be_visible()
     tabs.get_by_role("link", name="Settings").click()
-    page.get_by_label("Size in GB").fill("1.5")
+    page.get_by_label("Maximum size (GB)").fill("1.5")
     page.get_by_role("button", name="Save").first.click()
-    page.get_by_placeholder("Another name").fill("www.example.org")
+    page.get_by_placeholder("New alias").fill("www.example.org")
     page.get_by_role("button", name="Add", exact=True).click()
     expect(page.get_by_text("www.example.org")).to_be_visible()
     page.get_by_role("button", name="Add a rule").click()
-    page.get_by_role("radio", name="Unfinished uploads").check()
+    page.get_by_role("radio", name="Incomplete uploads").check()
     page.get_by_role("dialog").get_by_role("button", name="Add").click()
-    expect(page.get_by_text("Remove unfinished uploads after 7 days.")).to_be_visible()
-    page.get_by_role("radio", name="Pages of any site may read").check()
+    expect(page.get_by_text("Remove incomplete uploads after 7 days.")).to_be_visible()
+    page.get_by_role("radio", name="Allow any website to read").check()
     with page.expect_response("**/v2/UpdateBucket*"):
         page.get_by_role("button", name="Save").last.click()
     info = client.ask("GET", "/v2/GetBucketInfo", globalAlias="my-site")
@@ -149,7 +149,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     assert info["corsRules"][0]["AllowedOrigin"] == ["*"]
     assert info["lifecycleRules"][0]["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
     page.get_by_role("button", name="Delete this bucket").click()
-    page.get_by_label("Type its name").fill("my-site")
+    page.get_by_label("to confirm").fill("my-site")
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("heading", name="Buckets")).to_be_visible()
     expect(page.get_by_role("link", name="my-site")).to_have_count(0)
@@ -165,8 +165,8 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     secret = page.get_by_role("dialog").locator("code").nth(1).inner_text()
     page.get_by_role("button", name="Done").click()
     page.get_by_role("link", name="phone").click()
-    expect(page.get_by_role("link", name="Choose a bucket")).to_be_visible()
-    page.get_by_role("checkbox", name="May create buckets").check()
+    expect(page.get_by_role("link", name="Open a bucket")).to_be_visible()
+    page.get_by_role("checkbox", name="Can create buckets").check()
     expect(page.get_by_text("Saved")).to_be_visible()
     key = client.ask("GET", "/v2/GetKeyInfo", search="phone", showSecretKey="true")
     assert key["secretAccessKey"] == secret and key["permissions"]["createBucket"]
@@ -178,7 +178,9 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("dialog", name="The token “grafana” is ready")).to_be_visible()
     tokens = client.ask("GET", "/v2/ListAdminTokens")
-    assert [token["scope"] for token in tokens if token["name"] == "grafana"] == [["Metrics"]]
+    assert [token["scope"] for token in tokens if token["name"] == "grafana"] == [
+        ["Prometheus metrics"]
+    ]
 
 
 def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
@@ -187,7 +189,7 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
     page.keyboard.press("Control+Home")
     page.locator("body").press("Tab")
     page.evaluate("document.activeElement.blur()")
-    skip = page.get_by_role("link", name="Skip to the content")
+    skip = page.get_by_role("link", name="Skip to content")
     skip.focus()
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
@@ -214,7 +216,7 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
 
 def test_french_and_dark_by_choice(page: Page, node: ConsoleNode) -> None:
     page.goto(f"{node.url}/#/settings")
-    page.get_by_label("Colours").select_option("dark")
+    page.get_by_label("Theme").select_option("dark")
     background = "getComputedStyle(document.body).backgroundColor"
     assert page.evaluate(background) == "rgb(16, 21, 27)"
     page.get_by_label("Language").select_option("fr")
@@ -228,7 +230,7 @@ def test_a_storage_limit_is_set_and_removed(page: Page, node: ConsoleNode) -> No
     shown = page.locator("dt:text-is('Storage limit') + dd")
     for typed, text in (("1.5", "1.5 GB"), ("", "None")):
         page.get_by_role("button", name="Storage limit").click()
-        page.get_by_label("Limit in GB").fill(typed)
+        page.get_by_label("Limit (GB)").fill(typed)
         picture(page, "limit")
         page.get_by_role("button", name="Save").click()
         expect(shown).to_have_text(text)
@@ -239,16 +241,16 @@ def test_a_layout_is_seen_before_it_is_applied(
 ) -> None:
     page, seen = watched
     page.goto(f"{node.url}/#/nodes")
-    expect(page.get_by_role("heading", name="Prepared changes")).to_be_visible()
-    page.get_by_role("button", name="Discard these changes").click()
-    expect(page.get_by_role("heading", name="Prepared changes")).to_have_count(0)
-    page.get_by_role("button", name="Change").click()
-    page.get_by_label("Place").fill("attic")
-    page.get_by_label("Capacity in GB").fill("50")
+    expect(page.get_by_role("heading", name="Staged changes")).to_be_visible()
+    page.get_by_role("button", name="Discard changes").click()
+    expect(page.get_by_role("heading", name="Staged changes")).to_have_count(0)
+    page.get_by_role("button", name="Edit").click()
+    page.get_by_label("Location").fill("attic")
+    page.get_by_label("Capacity (GB)").fill("50")
     page.locator(".picking").click()
-    page.get_by_role("button", name="Prepare change").click()
+    page.get_by_role("button", name="Stage change").click()
     expect(page.get_by_text("becomes: attic, 50 GB")).to_be_visible()
-    expect(page.get_by_text("The capacities add up to 50 GB of files.")).to_be_visible()
+    expect(page.get_by_text("The capacities allow for 50 GB of files.")).to_be_visible()
     picture(page, "staged")
     for path in ("v0/layout/apply", "v1/layout/apply", "v2/ClusterLayoutSkipDeadNodes"):
         refused = client.call("POST", f"/{path}", b'{"version": 2}')
@@ -263,7 +265,7 @@ def test_a_layout_is_seen_before_it_is_applied(
             expect(dialog.get_by_role("alert")).to_be_visible()
             assert client.ask("GET", "/v2/GetClusterLayout")["version"] == 1
             picture(page, "apply")
-    expect(page.get_by_role("heading", name="Prepared changes")).to_have_count(0)
+    expect(page.get_by_role("heading", name="Staged changes")).to_have_count(0)
     role = client.ask("GET", "/v2/GetClusterLayout")["roles"][0]
     assert (role["zone"], role["capacity"]) == ("attic", 50 * 10**9)
     assert role["tags"][0].startswith("geo:")

@@ -69,7 +69,7 @@ def test_a_new_disk_is_proposed_and_used(browser: Browser, box: Appliance, machi
         expect(page.get_by_label("To erase")).to_have_count(2)
         expect(page.get_by_label("To erase").filter(visible=True)).to_have_count(0)
         page.get_by_role("button", name="Next").click()
-        expect(page.get_by_role("heading", level=1)).to_have_text("On its own, or with others?")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Start a cluster or join one?")
         expect(page.get_by_text("Your disk is ready. It writes")).to_be_visible()
         check_accessible(page)
         picture(page, "disk-speed")
@@ -89,13 +89,13 @@ def test_a_full_disk_goes_only_when_its_name_is_typed(
         for typed in ("", "sda", "WD Elements"):
             erase.fill(typed)
             page.get_by_role("button", name="Next").click()
-            expect(page.get_by_role("alert")).to_contain_text("There is something on this disk")
+            expect(page.get_by_role("alert")).to_contain_text("This disk contains data")
             expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
             assert machine.disks["sdb"].label == "Photos"
         picture(page, "disk-unconfirmed")
         erase.fill("Sdb ")
         page.get_by_role("button", name="Next").click()
-        expect(page.get_by_role("heading", level=1)).to_have_text("On its own, or with others?")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Start a cluster or join one?")
     assert machine.disks["sdb"].label == "garage-lite"
 
 
@@ -107,7 +107,7 @@ def test_a_disk_that_was_pulled_out_meanwhile(
         claim(page, box)
         del machine.disks["sda"]
         page.get_by_role("button", name="Next").click()
-        expect(page.get_by_role("alert")).to_contain_text("not there any more")
+        expect(page.get_by_role("alert")).to_contain_text("no longer connected")
         expect(page.get_by_role("radio", name="Samsung T7")).to_have_count(0)
 
 

@@ -76,7 +76,7 @@ def test_a_folder_comes_in_and_out(
         (folder / "day 1" / f"{n:02}.txt").write_text(f"picture {n}")
     (folder / "list.md").write_text("# all")
     open_bucket(page, node, at)
-    expect(page.get_by_text("Nothing here yet")).to_be_visible()
+    expect(page.get_by_text("No files yet")).to_be_visible()
     page.get_by_test_id("folder").set_input_files(folder)
     expect(page.get_by_text("13 files uploaded")).to_be_visible()
     page.get_by_role("link", name="trip").click()
@@ -112,7 +112,7 @@ def test_dropped_files_ask_before_they_replace(
     open_bucket(page, node, at)
     page.evaluate(_DROP, [["there.txt", "new.txt"]])
     expect(page.get_by_role("dialog", name="Replace 1 file?")).to_be_visible()
-    page.get_by_role("button", name="Upload only the others").click()
+    page.get_by_role("button", name="Skip existing files").click()
     expect(page.get_by_role("button", name="new.txt")).to_be_visible()
     assert client.call("GET", f"{at}/content", key="there.txt").body == b"old"
 

@@ -32,7 +32,7 @@ def test_a_target_and_a_rule_report_the_consoles_own_changes(page, node):
 
         page.goto(f"{node.url}/#/buckets/{objects.rpartition('/')[2]}/settings")
         page.get_by_role("button", name="Add a notification rule").click()
-        page.get_by_label("Only paths that end with").fill(".jpg")
+        page.get_by_label("Name suffix").fill(".jpg")
         page.get_by_role("dialog").get_by_role("button", name="Save").click()
         expect(page.get_by_text("File created, File removed, File expired")).to_be_visible()
         check_accessible(page)

@@ -71,14 +71,14 @@ def test_presets(watched, node, client):
     dialog.get_by_role("button", name="Done").click()
     check_accessible(page)
     picture(page, "presets")
-    page.get_by_role("button", name="Revoke this access of shared/").click()
+    page.get_by_role("button", name="Revoke this access for shared/").click()
     dialog.get_by_role("button", name="Remove").click()
     expect(dialog).to_have_count(0)
     assert [key["access"] for key in info()["presetKeys"]] == ["vault"]
     assert info()["objectLock"]["defaultRetention"] == {"mode": "GOVERNANCE", "days": 14}
 
     page.get_by_role("checkbox", name="Owner: shared-vault").check()
-    expect(page.get_by_text("give it more rights")).to_be_visible()
+    expect(page.get_by_text("give it additional access")).to_be_visible()
     page.set_viewport_size(NARROW)
     check_fits(page)
     page.get_by_role("link", name="Settings").last.click()
@@ -106,7 +106,7 @@ def test_policy(watched, node, client):
     save(text)
     expect(warning).to_be_visible()
     expect(page.locator("pre")).to_have_text(text)
-    page.get_by_role("checkbox", name="make single files public").check()
+    page.get_by_role("checkbox", name="make individual files public").check()
     expect(page.get_by_text("Saved")).to_be_visible()
     check_accessible(page)
     picture(page, "policy")

@@ -54,12 +54,12 @@ def test_a_preview_warns_about_two_spellings(page, node):
     client.ask("POST", "/v2/UpdateClusterLayout", {"roles": [role]})
     page.goto(f"{node.url}/#/nodes")
     expect(page.get_by_text('The zones "DC1", "dc1" are spellings of one place')).to_be_visible()
-    page.get_by_role("button", name="Change", exact=True).first.click()
-    page.get_by_label("Place", exact=True).fill(" Dc1 ")
-    page.get_by_role("button", name="Prepare change").click()
-    expect(page.get_by_text("becomes: DC1")).to_be_visible()
-    page.get_by_role("button", name="Discard these changes").click()
-    expect(page.get_by_text("The changes are discarded")).to_be_visible()
+    page.get_by_role("button", name="Edit", exact=True).first.click()
+    page.get_by_label("Location", exact=True).fill(" Dc1 ")
+    page.get_by_role("button", name="Stage change").click()
+    expect(page.get_by_text("will change to: DC1")).to_be_visible()
+    page.get_by_role("button", name="Discard changes").click()
+    expect(page.get_by_text("Changes discarded")).to_be_visible()
 
 
 def test_the_reason_for_a_503_is_shown(watched, node):
@@ -96,4 +96,4 @@ def test_versions_and_lost_blocks(page, node):
     node.start()
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("is missing data blocks").first).to_be_visible()
-    expect(page.get_by_text("Everything works")).to_have_count(0)
+    expect(page.get_by_text("Everything is working")).to_have_count(0)

@@ -51,7 +51,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
     with opened(browser) as (page, watched):
         watched.tolerated = ["400 (Bad Request)"]
         to_the_cluster_page(page, second)
-        page.get_by_role("radio", name="Join a cluster").check()
+        page.get_by_role("radio", name="Join an existing cluster").check()
         invitation = first.cli("node", "invite", "-q").strip()
         page.get_by_label("Invitation", exact=True).fill(invitation[:-2] + "00")
         page.get_by_role("button", name="Next").click()
@@ -59,19 +59,19 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         picture(page, "join-wrong")
         page.get_by_label("Invitation", exact=True).fill(invitation)
         page.get_by_role("button", name="Next").click()
-        expect(page.get_by_text("Places in this cluster: home.")).to_be_visible()
-        page.get_by_label("Place", exact=True).fill("parents")
+        expect(page.get_by_text("Locations in this cluster: home.")).to_be_visible()
+        page.get_by_label("Location", exact=True).fill("parents")
         expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
         form = page.locator("form.card")
         form.dispatch_event("submit")  # shows the form's state while it waits for the response
-        expect(page.get_by_role("button", name="The node starts")).to_be_disabled()
+        expect(page.get_by_role("button", name="Starting the node")).to_be_disabled()
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
         expect(title).to_have_text("What will you store first?", timeout=60_000)
         # this node only stores replicas for others
         page.get_by_role("button", name="Not now").click()
         expect(title).to_have_text("Your node is ready")
-        expect(page.get_by_text("Add a node in another place")).to_have_count(0)
+        expect(page.get_by_text("Add a node in another location")).to_have_count(0)
         limit_the_line(page, second)
     assert roles(first) == roles(second) == ["home", "parents"]
     layout = json.loads(second.cli("json-api", "GetClusterStatus"))
@@ -81,8 +81,8 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
 def limit_the_line(page: Page, box: Appliance) -> None:
     """Set and remove an evening bandwidth limit, as for a home uplink that has other uses."""
     page.goto(f"{box.url}/#/settings")
-    own = page.locator("section", has=page.get_by_role("heading", name="Your internet line"))
-    expect(own.get_by_text("There is no limit.")).to_be_visible()
+    own = page.locator("section", has=page.get_by_role("heading", name="Bandwidth limit"))
+    expect(own.get_by_text("No limit is set.")).to_be_visible()
     own.get_by_role("button", name="Set a limit").click()
     page.get_by_label("Mbit/s").fill("7.5")
     page.get_by_label("From").fill("18:00")
@@ -90,13 +90,13 @@ def limit_the_line(page: Page, box: Appliance) -> None:
     check_accessible(page)
     picture(page, "settings-line")
     page.get_by_role("button", name="Save").click()
-    expect(own.get_by_text("At most 7.5 Mbit/s from 18:00 to 23:30.")).to_be_visible()
+    expect(own.get_by_text("Limited to 7.5 Mbit/s from 18:00 to 23:30.")).to_be_visible()
     assert "937500 18:00-23:30" in box.cli("worker", "get", "peer-bandwidth")
     own.get_by_role("button", name="Set a limit").click()
     expect(page.get_by_label("From")).to_have_value("18:00")
     page.get_by_label("Mbit/s").fill("")
     page.get_by_role("button", name="Save").click()
-    expect(own.get_by_text("There is no limit.")).to_be_visible()
+    expect(own.get_by_text("No limit is set.")).to_be_visible()
 
 
 def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) -> None:
@@ -165,15 +165,17 @@ def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:
     with opened(browser) as (page, watched):
         watched.tolerated = ["400 (Bad Request)"]
         to_the_cluster_page(page, second)
-        page.get_by_role("radio", name="Bring a lost node back").check()
-        page.get_by_label("File of the recovery kit").set_input_files(kit)
-        page.get_by_label("The six words", exact=True).fill("not the right words at all")
+        page.get_by_role("radio", name="Recover a lost node").check()
+        page.get_by_label("Recovery kit file").set_input_files(kit)
+        page.get_by_label("Recovery phrase (six words)", exact=True).fill(
+            "not the right words at all"
+        )
         page.get_by_role("button", name="Next").click()
         expect(page.get_by_role("alert")).to_be_visible(timeout=60_000)
-        page.get_by_label("File of the recovery kit").set_input_files(kit)
-        page.get_by_label("The six words", exact=True).fill(made["phrase"])
+        page.get_by_label("Recovery kit file").set_input_files(kit)
+        page.get_by_label("Recovery phrase (six words)", exact=True).fill(made["phrase"])
         page.get_by_role("button", name="Next").click()
         title = page.get_by_role("heading", level=1)
-        expect(title).to_have_text("Your node is back, without its files", timeout=60_000)
+        expect(title).to_have_text("Your node was recovered without its files", timeout=60_000)
         expect(page.get_by_text("No data was found.")).to_be_visible()
     assert second.cli("node", "id", "-q") == name

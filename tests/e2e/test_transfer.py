@@ -30,7 +30,7 @@ def other(tmp_path_factory):
 
 
 def fill_server(dialog, other, secret=None):
-    dialog.get_by_label("Address of the S3 server").fill(other.node.endpoint)
+    dialog.get_by_label("S3 server address").fill(other.node.endpoint)
     dialog.get_by_label("Access key ID").fill(other.key.access_key)
     dialog.get_by_label("Secret access key").fill(secret or other.key.secret_key)
 
@@ -47,7 +47,7 @@ def test_a_short_key_is_imported_with_a_warning(page, node):
     dialog.get_by_label("Access key ID").fill("admin")
     dialog.get_by_label("Secret access key").fill("pass wörd")
     press(dialog, "Import")
-    expect(page.get_by_text("The key admin is imported, but")).to_be_visible()
+    expect(page.get_by_text("The key admin was imported, but")).to_be_visible()
     with closing(boto_client(Site(node.endpoint, Key("admin", "pass wörd")))) as s3:
         assert s3.list_buckets()["Buckets"] == []
 
@@ -65,7 +65,7 @@ def test_an_import(watched, node, other):
     dialog = page.get_by_role("dialog")
     fill_server(dialog, other, secret="not the secret")
     dialog.get_by_label("The source is Garage").check()
-    dialog.get_by_label("Address of the Admin API").fill(f"127.0.0.1:{other.node.admin_port}")
+    dialog.get_by_label("Admin API address").fill(f"127.0.0.1:{other.node.admin_port}")
     dialog.get_by_label("Admin token").fill("admin-token-of-a-test")
     press(dialog, "Next")
     expect(dialog.get_by_role("alert")).to_contain_text("does not accept the access key")
@@ -120,14 +120,14 @@ def test_a_mirror(page, node, other):
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Bucket to mirror").select_option(label="photos")
     fill_server(dialog, other)
-    dialog.get_by_label("Bucket on that server").fill("off-site/box")
+    dialog.get_by_label("Destination bucket").fill("off-site/box")
     dialog.get_by_label("Bandwidth limit").fill("8")
     picture(page, "mirror-new")
     press(dialog, "Save")
     expect(page.get_by_text("Last complete copy")).to_be_visible()
     assert other.s3.get_object(Bucket="off-site", Key="box/one")["Body"].read() == b"one"
 
-    press(page, "Change")
+    press(page, "Edit")
     expect(dialog.get_by_label("Bandwidth limit")).to_have_value("8")
     dialog.get_by_label("Interval between runs").select_option(label="6 hours")
     press(dialog, "Save")

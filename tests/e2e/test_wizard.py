@@ -61,20 +61,20 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         person.see("Welcome to your new node")
         person.type("New password", PASSWORD)
         person.click("Start")
-        person.see("Where should your data live?")
+        person.see("Where should your data be stored?")
         page.get_by_role("radio", name="Another folder").check()
         person.type("Folder", str(box.storage))
         person.clicks += 1
         person.click("Next")
-        person.see("On its own, or with others?")
+        person.see("Start a cluster or join one?")
         person.click("Next")
-        person.see("Where does this node stand?")
-        person.type("Place", "Nantes")
+        person.see("Where is this node?")
+        person.type("Location", "Nantes")
         person.click("Start the node")
         person.see("What will you store first?")
-        person.click("Make the bucket")
+        person.click("Create bucket")
         person.see("Connect your application")
-        person.click("Test it now")
+        person.click("Test the connection")
         expect(page.get_by_role("status")).to_contain_text("It works")
         assert person.clicks <= CLICKS_MAX and person.typed <= TYPED_MAX
         person.see("Connect your application")
@@ -85,7 +85,7 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         assert "GLK1" in saved.value.path().read_text()
         limits = box.command("-c", str(box.config), "node", "limit")
         assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits
-        expect(page.get_by_role("status")).to_contain_text("These six words")
+        expect(page.get_by_role("status")).to_contain_text("This recovery phrase")
         person.see("Your node is ready")
     until = time.monotonic() + SECONDS_MAX
     while box.code_file.exists():

@@ -39,8 +39,8 @@ def test_texts_named_in_the_wizard_exist() -> None:
 
 
 def test_a_count_chooses_the_form() -> None:
-    assert translate("en", "claim.wrong", n=1).endswith("1 more try.")
-    assert translate("en", "claim.wrong", n=0).endswith("0 more tries.")
+    assert translate("en", "claim.wrong", n=1).endswith("1 attempt left.")
+    assert translate("en", "claim.wrong", n=0).endswith("0 attempts left.")
     assert translate("fr", "claim.wrong", n=0).endswith("0 essai.")
 
 
@@ -63,3 +63,27 @@ def test_sizes_are_those_of_disks() -> None:
     assert size_text("fr", 1_500_000_000) == "1,5\u00a0Go"
     assert size_text("en", 999) == "999\u00a0bytes"
     assert size_text("en", 2_000_000) == "2\u00a0MB"
+
+
+def offending(language: str, pattern: str) -> dict[str, str]:
+    """Return the texts in which `pattern` occurs outside the placeholders."""
+    found = texts(language).items()
+    return {key: text for key, text in found if re.search(pattern, re.sub(r"\{\w+\}", "N", text))}
+
+
+@pytest.mark.parametrize("language", sorted(LANGUAGES))
+@pytest.mark.parametrize("pattern", ["`", r"\w'\w", r"\.\.\.", r"\s…", "  "])
+def test_texts_are_typeset(language: str, pattern: str) -> None:
+    assert offending(language, pattern) == {}
+
+
+def test_english_uses_the_usual_terms() -> None:
+    assert offending("en", r"(?i)\b(e-mail|lower-case|tick(s|ed)?|(any|some)body|data are)\b") == {}
+
+
+def test_french_uses_one_term_for_each_thing() -> None:
+    assert offending("fr", r"(?i)\b(grappes?|seaux?|noeuds?|boîtiers?|clefs?|tu|toi)\b") == {}
+
+
+def test_french_punctuation_has_no_break_spaces() -> None:
+    assert offending("fr", r" [:;?!%»]|« |«\S|\S»|\w[;?!](\s|$)|[“”]") == {}
