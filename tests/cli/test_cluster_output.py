@@ -500,4 +500,4 @@ def test_status_names_who_is_catching_up_beside_what_scripts_read(
     before = cli("status")[1]
     quiet.answers["GetClusterStatus"]["nodes"][0]["catchingUp"] = True
     _, out, warned = cli("status")
-    assert out == before and "915ea2a3ce71ff09 is still syncing its data" in warned
+    assert out == before and "915ea2a3ce71ff09 is still getting its copies" in warned

@@ -48,7 +48,7 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 2 of 3. Reading works, writing works." in out
     assert "attic is off" in out and "Replace it with cellar." in out
-    assert "Not now: fewer nodes than copies would be left" in out
+    assert "Not now: there would be fewer nodes than copies" in out
 
 
 def test_a_node_that_has_just_gone_is_not_nothing(node: FakeNode, cli: Cli) -> None:
@@ -155,7 +155,7 @@ def test_notices_and_zone_warnings_are_not_nothing(node: FakeNode, cli: Cli) -> 
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
     for more, expected in (
         ({"notices": [{"kind": "retiring", "names": ["a\x1b"]}]}, "a\\x1b is being retired"),
-        ({"zoneWarnings": [{"zones": '"A", "a"', "command": "fix"}]}, "run `fix`"),
+        ({"zoneWarnings": [{"zones": '"A", "a"', "command": "fix"}]}, "run “fix”"),
     ):
         node.answers["ListClusterTroubles"] = well | more
         code, out, _ = cli("troubles")
