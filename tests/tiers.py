@@ -92,6 +92,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/http/test_garbage.py",
         "tests/web/transfer/test_takeover_nodes.py",
         "tests/cli/test_access.py",
+        "tests/cli/test_versions.py",
         "tests/cli/test_volume.py::test_a_node_that_lost_its_metadata_begins_no_new_cluster",
         "tests/cli/test_volume.py::test_the_root_key_across_restarts",
         "tests/fuzz/test_fuzz.py::test_a_seeded_search_finds_nothing",

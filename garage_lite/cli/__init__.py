@@ -11,6 +11,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
     notification_grammar   its entries for event notifications
     import_grammar       its entries for importing buckets
     mirror_grammar         its entries for mirrors
+    versions_grammar     its entries for versioning and emptying a bucket
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output
     remote/        commands that call a running node's Admin API

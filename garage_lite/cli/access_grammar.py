@@ -20,6 +20,14 @@ ACCESS: Final = (
         run="remote.access:policy",
     ),
     command(
+        "bucket public",
+        "Show or set whether a bucket is public",
+        _BUCKET,
+        flag("--enable", "Let anyone read its objects without a key"),
+        flag("--disable", "Remove public statements and ACLs, and turn the website off"),
+        run="remote.access:public",
+    ),
+    command(
         "bucket block-public-access",
         "Show or set whether public access is blocked",
         _BUCKET,

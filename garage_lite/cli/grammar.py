@@ -16,6 +16,7 @@ from garage_lite.cli.mirror_grammar import MIRRORS
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.protection_grammar import PROTECTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
+from garage_lite.cli.versions_grammar import VERSIONS
 
 _YES: Final = flag("--yes", "Really do it")
 _LOCAL: Final = value_option("--local", "KEY", "In the name space of this access key", kind="key")
@@ -105,6 +106,7 @@ BUCKETS: Final = (
     ),
     *ACCESS,
     *ENCRYPTION,
+    *VERSIONS,
     command(
         "bucket cleanup-incomplete-uploads",
         "Abort old multipart uploads",

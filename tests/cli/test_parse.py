@@ -21,7 +21,8 @@ cluster-key list/rotate/import/give-up
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption
-bucket policy/block-public-access/object-acls
+bucket versioning/empty
+bucket policy/public/block-public-access/object-acls
 bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status
 bucket object-lock/vault/grant-prefix/remove-preset
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env

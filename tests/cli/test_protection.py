@@ -68,7 +68,8 @@ def test_object_lock(cli):
     assert "1 year, compliance mode" in cli("bucket object-lock locked --years 1 --yes")
     section = "\n==== OBJECT LOCK ====\nDefault retention: 1 year, compliance mode\n"
     info = cli("bucket info locked")
-    assert section in info and info.replace(section, "") == plain
+    rest, count = re.subn(r"\nVersioning: enabled\n old versions: .*\n", "", info)
+    assert count == 1 and section in rest and rest.replace(section, "") == plain
     assert "Default retention: none" in cli("bucket object-lock locked --no-default-retention")
 
 

@@ -49,6 +49,7 @@ ELSEWHERE = {
         (" ".join(path) for path in COMMANDS if path[0] == "mirror"),
         "test_mirror.py, with two nodes",
     ),
+    **dict.fromkeys(("bucket versioning", "bucket empty", "bucket public"), "test_versions.py"),
     "export": "tests/cli/export",
     **dict.fromkeys(
         (f"bucket {verb}" for verb in ("object-lock", "vault", "grant-prefix", "remove-preset")),

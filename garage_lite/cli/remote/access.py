@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from garage_lite.cli.remote.bucket import print_public_access
+from garage_lite.cli.remote.bucket import print_public_access, public_routes_text
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX
@@ -50,6 +50,12 @@ def _read(path: str) -> str:
         raise CommandFailed(f"Can't read the policy from {path}: {error.strerror}") from error
     except MalformedPolicy as error:
         raise CommandFailed(error.message) from error
+
+
+async def public(context: Context, api: Api) -> None:
+    bucket = await _switch(context, api, "SetBucketPublic")
+    print(f"Public access: {public_routes_text(bucket) or 'none'}")
+    print_public_access(bucket)
 
 
 async def block_public_access(context: Context, api: Api) -> None:

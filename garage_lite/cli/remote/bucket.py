@@ -43,6 +43,11 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     rows += _website(bucket.get("websiteConfig") or {})
     rows += [("  address:", url) for url in bucket.get("websiteUrls", [])]
     rows += _quotas(bucket["quotas"])
+    if bucket.get("versioning"):
+        rows += [("",), ("Versioning:", bucket["versioning"].lower())]
+        rows.append(("  old versions:", "count in the size; see `garage-lite bucket versioning`"))
+    if set(bucket.get("publicRoutes", ())) - {"website"}:
+        rows += [("",), ("Public access:", public_routes_text(bucket))]
     if bucket.get("encryption"):
         rows += [("",), ("Default encryption:", f"SSE-S3 ({bucket['encryption']})")]
     if bucket.get("publicAccessBlock"):
@@ -113,6 +118,16 @@ def _print_rules(bucket: dict[str, Any]) -> None:
     lifecycle = [_lifecycle_row(rule) for rule in bucket.get("lifecycleRules") or []]
     _print_section("LIFECYCLE RULES", ("ID", "Status", "Applies to", "Action"), lifecycle)
     print_public_access(bucket)
+
+
+def public_routes_text(bucket: dict[str, Any]) -> str:
+    names = {
+        "policy": "bucket policy",
+        "network": "bucket policy (certain networks only)",
+        "acl": "bucket ACL",
+        "objectAcls": "objects with the ACL public-read",
+    }
+    return ", ".join(names.get(route) or route for route in bucket.get("publicRoutes", ()))
 
 
 def print_public_access(bucket: dict[str, Any]) -> None:
@@ -197,6 +212,8 @@ def _lifecycle_row(rule: dict[str, Any]) -> Row:
         ("ObjectSizeGreaterThan", "larger than {} B"),
         ("ObjectSizeLessThan", "smaller than {} B"),
     )
+    tags = (f"tag {tag['Key']}={tag['Value']}" for tag in criteria.get("Tag") or ())
+    scope = ", ".join(filter(None, (scope, *tags)))
     action = _describe_fields(
         (rule.get("Expiration") or {})
         | (rule.get("NoncurrentVersionExpiration") or {})
@@ -251,7 +268,15 @@ async def delete(context: Context, api: Api) -> None:
     if not context.values["yes"]:
         print(f"About to delete bucket {bucket['id']}.")
         raise CommandFailed("Add --yes flag to really perform this operation")
-    await api.call("DeleteBucket", {"id": bucket["id"]})
+    try:
+        await api.call("DeleteBucket", {"id": bucket["id"]})
+    except CommandFailed as error:
+        if bucket["objects"] or "versioning" not in bucket or "BucketNotEmpty" not in str(error):
+            raise
+        raise CommandFailed(
+            f"{error}\nOld versions and delete markers count too."
+            " `garage-lite bucket empty` deletes them."
+        ) from error
     print(f"Bucket {bucket['id']} has been deleted.")
 
 

@@ -14,6 +14,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     objects/        put, read and delete object versions
     keyring/        the cluster keys of SSE-S3
     listing/        ListObjects and ListObjectVersions
+    versions/       deleted objects, restoring one version, and emptying a bucket
     multipart/      multipart uploads
     k2v/            the K2V key-value store
 """

@@ -7,9 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from typing import Any
 
-from garage_lite.core.errors import AccessDenied, AclConflict, MalformedPolicy
+from garage_lite.core.errors import AccessDenied, AclConflict, MalformedPolicy, NotAllowedHere
+from garage_lite.core.model.access.exposure import (
+    PublicRoute,
+    public_routes,
+    with_public_read,
+    without_public_read,
+)
 from garage_lite.core.model.access.parser import parse_policy, policy_text
+from garage_lite.core.model.access.presets import stored_text
 from garage_lite.core.model.access.settings import (
     OWNERSHIP,
     PUBLIC_ACCESS_BLOCK,
@@ -20,7 +28,7 @@ from garage_lite.core.model.access.settings import (
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.policy import PolicyDocument
-from garage_lite.core.store.buckets import Buckets
+from garage_lite.core.store.buckets import Buckets, Setting
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.wire.features import Feature
 
@@ -66,6 +74,37 @@ class BucketAccess:
                     f"Invalid principal in policy: no access key has the id {key_id[:100]!a}"
                 )
 
+    async def make_public(self, bucket: Bucket) -> None:
+        """Let everyone read all objects, and keep the policy's other statements.
+
+        Raises NotAllowedHere if public access is blocked, MalformedPolicy if the policy gets too
+        large, or OperationAborted if it was changed concurrently.
+        """
+        if blocks(bucket, Block.NEW_POLICY) or blocks(bucket, Block.POLICY):
+            raise NotAllowedHere("The bucket has a public access block. Remove that first.")
+        name = next((name for name, _ in bucket.aliases.items()), "*")
+        document = _edited_policy(with_public_read(stored_text(bucket), name))
+        await self.buckets.configure(bucket.id, {"policy": document}, based_on=bucket)
+
+    async def make_private(self, bucket: Bucket) -> None:
+        """Close every route in `public_routes`, and keep the policy's other statements.
+
+        Raises NotAllowedHere, before any change, if the policy must be edited by hand, and
+        OperationAborted if a setting was changed concurrently.
+        """
+        routes, text = public_routes(bucket), stored_text(bucket)
+        settings: dict[Setting, Any] = {}
+        if text is not None and {PublicRoute.POLICY, PublicRoute.NETWORK} & set(routes):
+            settings["policy"] = _edited_policy(without_public_read(text))
+        if PublicRoute.ACL in routes:
+            settings["acl"] = None
+        if PublicRoute.WEBSITE in routes:
+            settings["website"] = None
+        if settings:
+            await self.buckets.configure(bucket.id, settings, based_on=bucket)
+        if PublicRoute.OBJECT_ACLS in routes:
+            await self.set_ownership(bucket, None)
+
     async def set_public_access_block(
         self, bucket: Bucket, settings: Collection[Block] | None
     ) -> None:
@@ -83,3 +122,9 @@ class BucketAccess:
         if ownership is not None:
             self.require_feature(Feature.ACCESS_CONTROL)
         await self.buckets.set_documents(bucket.id, {OWNERSHIP: ownership and ownership.value})
+
+
+def _edited_policy(text: str | None) -> PolicyDocument | None:
+    """Return the stored form of a policy that gained or lost a statement for everyone. Its other
+    statements may name a deleted key or a former name of the bucket, and are not checked again."""
+    return None if text is None else policy_document(text, parse_policy(policy_text(text.encode())))

@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 from garage_lite.core.errors import (
     DiskFull,
     GarageLiteError,
-    NotAllowedHere,
     OperationAborted,
     TooBusy,
     Unavailable,
@@ -28,12 +27,11 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.copy import Copies, CopyRequest, CopySource
+from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import (
-    RESTORED_FROM,
     HistoryReader,
     KeyHistory,
     RestoreAction,
@@ -43,9 +41,9 @@ from garage_lite.core.store.restore_plan import (
     check_point,
     check_versioning,
     is_equivalent,
-    restored_acl,
     warnings_for,
 )
+from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -238,26 +236,9 @@ class RestoreJob:
             newest = await objects.head(bucket.id, then.key, current.version_id)
             if is_equivalent(bucket, newest, source):
                 return False
-        if source.meta.needs_customer_key:
-            raise NotAllowedHere(
-                f"Version {source.version_id} is encrypted with a customer key (SSE-C)."
-                " Copy it with an S3 client that has the key."
-            )
-        if self.is_preview:
-            return True
-        request = CopyRequest(
-            CopySource(bucket.id, then.key, then.version_id),
-            bucket,
-            then.key,
-            headers=source.meta.headers,
-            acl=restored_acl(bucket, source),
-            sse_s3=source.meta.encryption is not None,
-            any_size=True,
-        )
-        copy, _ = await self._services.copies.copy_object(request)
-        if copy.etag_text != source.etag_text:
-            origin = source.timestamp.text
-            await objects.set_attribute(bucket.id, then.key, copy.version_id, RESTORED_FROM, origin)
+        check_copyable(source)
+        if not self.is_preview:
+            await copy_to_current(objects, self._services.copies, bucket, then.key, source)
         return True
 
 

@@ -38,6 +38,7 @@ from garage_lite.web.admin.handlers.encryption import defaults as encryption
 from garage_lite.web.admin.handlers.https import addresses, check
 from garage_lite.web.admin.handlers.https import settings as https
 from garage_lite.web.admin.handlers.protection import object_lock, presets
+from garage_lite.web.admin.handlers.versions import operations as versions
 from garage_lite.web.admin.health import (
     alerts,
     cluster_keys,
@@ -198,6 +199,10 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "DeleteBucketPolicy": _post(access.delete_policy),
     "SetBucketPublicAccessBlock": _post(access.set_public_access_block),
     "SetBucketObjectAcls": _post(access.set_object_acls),
+    "SetBucketPublic": _post(access.set_public),
+    "SetBucketVersioning": _post(versions.set_versioning),
+    "GetBucketVersionUsage": AdminOperation(versions.get_usage, query=("bucketId", "after")),
+    "EmptyBucket": _post(versions.empty_bucket),
     "SetBucketEncryption": _post(encryption.set_bucket_encryption),
     "GetNewBucketEncryption": AdminOperation(encryption.get_new_bucket_encryption),
     "SetNewBucketEncryption": _post(encryption.set_new_bucket_encryption),
@@ -248,7 +253,7 @@ _CATALOG_OPERATIONS: Final = frozenset(
         objects.__name__,
         tokens.__name__,
     }
-    | {object_lock.__name__, presets.__name__}
+    | {object_lock.__name__, presets.__name__, versions.__name__}
 )
 """Operations on buckets, access keys and tokens, which may have been created on another node."""
 

@@ -40,7 +40,7 @@ from garage_lite.web.console.handlers import (
     traffic,
     update,
 )
-from garage_lite.web.console.objects import browse, download, share, uploads
+from garage_lite.web.console.objects import browse, download, share, uploads, versions
 from garage_lite.web.console.state.context import (
     HEADERS,
     MARKER_HEADER,
@@ -67,7 +67,7 @@ from garage_lite.web.console.wizard import (
 log = logging.getLogger(__name__)
 
 _SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
-_OBJECTS: Final = (browse, download, share, uploads)
+_OBJECTS: Final = (browse, download, share, uploads, versions)
 MODULES: Final = (
     home,
     login,

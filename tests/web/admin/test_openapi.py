@@ -295,6 +295,10 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     for enabled in (True, False):
         await answers.do("SetBucketPublicAccessBlock", {"bucketId": bucket, "enabled": enabled})
         await answers.do("SetBucketObjectAcls", {"bucketId": bucket, "enabled": enabled})
+    for name in ("SetBucketPublic", "SetBucketVersioning"):
+        await answers.do(name, {"bucketId": bucket, "enabled": False})
+    for name in ("GetBucketVersionUsage", "EmptyBucket"):
+        await answers.do(name, {"bucketId": bucket})
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})
     await put(lone, bucket, b"k", bytes(1 << 20))
     await answers.do("InspectObject", {"bucketId": bucket, "key": "k"})

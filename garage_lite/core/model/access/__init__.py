@@ -6,5 +6,6 @@ conditions  condition keys and operators
 statements  a compiled policy and its evaluation
 parser      validation and compilation of a policy's text
 presets     the statements of a vault and of a key that is limited to a prefix
+exposure    the routes by which a bucket is public, and the switch for its policy
 settings    a bucket's stored policy, public access block and object ownership
 """

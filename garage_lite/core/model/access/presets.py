@@ -173,15 +173,23 @@ def rewrite(
 
     The remaining grants are rewritten with `bucket_name`, in case the bucket has been renamed.
     """
-    document = {"Version": "2012-10-17"} if text is None else _load(text)
     before = grants_in(text)
     grants = {grant.sid: grant for grant in before if keep(grant)}
     if add is not None:
         grants[add.sid] = add
     sids = (*grants, *(grant.sid for grant in before))
-    statements = [s for s in _statements(document) if not str(s.get("Sid")).startswith(sids)]
-    for grant in grants.values():
-        statements += statements_of(grant, bucket_name)
+    added = [each for grant in grants.values() for each in statements_of(grant, bucket_name)]
+    return edit_statements(
+        text, lambda found: [s for s in found if not str(s.get("Sid")).startswith(sids)] + added
+    )
+
+
+def edit_statements(
+    text: str | None, edit: Callable[[list[Statement]], list[Statement]]
+) -> str | None:
+    """Return the policy with the statements that `edit` returns, or None if there are none."""
+    document = {"Version": "2012-10-17"} if text is None else _load(text)
+    statements = edit(_statements(document))
     if not statements:
         return None
     # One statement a line is readable, and much smaller than indented JSON.

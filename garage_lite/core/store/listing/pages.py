@@ -56,7 +56,7 @@ class VersionEntry(NamedTuple):
 
     key: bytes
     version_id: str
-    """Either "null" or 32 hex digits."""
+    """Either "null" or the timestamp in hexadecimal."""
     is_marker: bool
     is_latest: bool
     size: int

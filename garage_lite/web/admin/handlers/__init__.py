@@ -15,6 +15,7 @@ know how a request arrived.
     buckets         buckets, aliases and permissions
     bucket_config   CORS, lifecycle and website configuration as JSON
     protection/     Object Lock, vaults and keys that are limited to a prefix
+    versions/       versioning, the space of old versions, and emptying a bucket
     encryption      default encryption of buckets
     https/          the domain and its certificates
     access_keys     S3 access keys

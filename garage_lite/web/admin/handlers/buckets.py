@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
+from garage_lite.core.model.access.exposure import public_routes
 from garage_lite.core.model.access.settings import access_documents, policy_of, public_access
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.store.buckets import LocalAlias, Setting
@@ -244,6 +245,8 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
+    if routes := public_routes(bucket):
+        shown["publicRoutes"] = [route.value for route in routes]
     shown |= access_documents(bucket)
     shown |= protection_json(context.catalog, bucket)
     return shown | {

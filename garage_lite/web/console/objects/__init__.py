@@ -5,6 +5,7 @@ the object key in the query string, because browsers remove `..` from paths.
     browse       listing folders and deleting objects
     download     downloads, previews and zip archives of folders
     uploads      single-request and resumable multipart uploads
+    versions     version history and deleted objects
     share        presigned share links
     zip_stream   streaming zip writer
 """

@@ -59,11 +59,11 @@ def disposition(name: str) -> str:
 async def get(ctx: RequestContext) -> web.StreamResponse:
     """Send the object, or the requested Range of it.
 
-    `view` is "" for a download, and "media" or "text" for a preview.
+    `view` is "" for a download, and "media" or "text" for a preview. `version` selects a version.
     """
     bucket, key = await requested_bucket(ctx), requested_key(ctx)
     objects, request = ctx.node.s3.objects, ctx.request
-    version = await objects.head(bucket.id, key)
+    version = await objects.head(bucket.id, key, request.query.get("version"))
     stored = dict(version.meta.headers).get("content-type")
     view = request.query.get("view")
     kind = media_type(stored, key)

@@ -39,12 +39,16 @@ DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "cluster_key.",
     "domain.",
+    "emptying.",
+    "exposure.",
     "key_import.",
     "lock.",
     "policy.",
     "presets.",
     "rewind.",
+    "rules.",
     "transfer.",
+    "versions.",
 )
 """Prefixes of the texts that the first page does not need. They load with the other panels."""
 

@@ -39,19 +39,26 @@ async def delete_policy(context: AdminContext, fields: AdminFields) -> Any:
 async def set_public_access_block(context: AdminContext, fields: AdminFields) -> Any:
     """Turn all four settings of the block on, or remove the block."""
     bucket = existing_bucket(context, fields.text("bucketId"))
-    settings = list(Block) if _enabled(fields) else None
+    settings = list(Block) if read_enabled(fields) else None
     await _access(context).set_public_access_block(bucket, settings)
     return await bucket_json(context, bucket.id)
 
 
+async def set_public(context: AdminContext, fields: AdminFields) -> Any:
+    bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
+    access = _access(context)
+    await (access.make_public(bucket) if enabled else access.make_private(bucket))
+    return await bucket_json(context, bucket.id)
+
+
 async def set_object_acls(context: AdminContext, fields: AdminFields) -> Any:
-    bucket, enabled = existing_bucket(context, fields.text("bucketId")), _enabled(fields)
+    bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled != has_object_acls(bucket):
         await _access(context).set_ownership(bucket, Ownership.WRITER if enabled else None)
     return await bucket_json(context, bucket.id)
 
 
-def _enabled(fields: AdminFields) -> bool:
+def read_enabled(fields: AdminFields) -> bool:
     given, enabled = fields.has("enabled"), fields.flag("enabled")
     fields.end()
     if not given:

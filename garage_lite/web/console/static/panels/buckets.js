@@ -3,13 +3,14 @@ import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey, newKeyFor } from "../parts/key.js";
-import { ProgressBar, QueryResult, Tag } from "../parts/status.js";
+import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Bucket } from "./bucket/bucket.js";
 import { nameOf } from "./bucket/name.js";
+import { StateTags } from "./bucket/state.js";
 import { TransferPage } from "./transfer/page.js";
 
 const SECONDS = 15;
@@ -43,7 +44,7 @@ function Table({ buckets }) {
       <tbody>${sorted.map((bucket) => html`
         <tr key=${bucket.id}>
           <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files")}>${nameOf(bucket)}</a>
-            ${bucket.websiteAccess && html` <${Tag} kind="good">${t("buckets.website")}<//>`}</th>
+            ${" "}<${StateTags} bucket=${bucket} /></th>
           <td class="number">${bytes(bucket.bytes)}</td>
           <td class="number wide-only">${number(bucket.objects)}</td>
           <td class="wide-only"><${Limit} bucket=${bucket} /></td>

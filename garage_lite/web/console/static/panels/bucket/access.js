@@ -11,6 +11,7 @@ import { html, useRef, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 import { Policy, PublicAccess } from "./policy.js";
 import { Presets } from "./presets.js";
+import { Visibility } from "./visibility.js";
 
 const RIGHTS = ["read", "write", "owner"];
 
@@ -23,6 +24,7 @@ export function Tab({ bucket, reload }) {
     await renew();
   });
   return html`
+    <${Visibility} bucket=${bucket} reload=${reload} />
     <div class="spread"><p class="soft grow">${t("access.hint")}</p>
       <${AsyncButton} class="button" run=${create}><${Icon} name="plus" />${t("access.new_key")}<//></div>
     <${QueryResult} result=${keys}>${(all) => all.length

@@ -8,6 +8,7 @@ import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 import { PublicWriteWarning } from "./policy.js";
+import { StateTags } from "./state.js";
 
 const TABS = {
   files: () => import("./files.js"),
@@ -15,20 +16,28 @@ const TABS = {
   website: () => import("./website.js"),
   settings: () => import("./settings.js"),
 };
+/** Views that belong to the tab "files". */
+const FILE_VIEWS = { deleted: () => import("./versions/deleted.js") };
 
 export function Bucket({ id, tab, query }) {
   const result = useQuery(() => read("GetBucketInfo", { id }), [id], 30);
   const current = Object.hasOwn(TABS, tab) ? tab : "files";
+  const view = Object.hasOwn(FILE_VIEWS, tab) ? tab : current;
+  // Applications change the bucket too, so each view starts from its present state.
+  useEffect(() => { if (result.data) result.reload(); }, [view]);
   return html`<${QueryResult} result=${result}>${(bucket) => html`
     <header class="stack">
       <a class="row back" href=${to("buckets")}><${Icon} name="back" />${t("shell.buckets")}</a>
       <div class="spread"><${Title}>${nameOf(bucket)}<//>
-        <p class="soft">${t("bucket.holds", { n: bucket.objects, size: bytes(bucket.bytes) })}</p></div>
+        <p class="soft">${t(bucket.versioning ? "versions.holds" : "bucket.holds", { n: bucket.objects, size: bytes(bucket.bytes) })}</p></div>
+      <div class="spread"><${StateTags} bucket=${bucket} />
+        ${bucket.versioning && view === "files" && html`<a class="button small" href=${to("buckets", id, "deleted", { at: query.get("at") })}>
+          <${Icon} name="trash" />${t("versions.deleted")}</a>`}</div>
       <${PublicWriteWarning} bucket=${bucket} />
       <nav class="tabs" aria-label=${nameOf(bucket)}>${Object.keys(TABS).map((name) => html`
         <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`)}</nav>
     </header>
-    <${Tab} key=${current} load=${TABS[current]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
+    <${Tab} key=${view} load=${FILE_VIEWS[view] ?? TABS[view]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
 }
 
 function Tab({ load, ...rest }) {

@@ -5,20 +5,20 @@ import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
 import { bytes, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { nameOf } from "./name.js";
+import { isNameOf, nameOf } from "./name.js";
 
 function hint(bucket) {
-  if (bucket.objects) return t("remove.not_empty", { n: bucket.objects });
-  if (bucket.unfinishedMultipartUploads) return t("remove.uploads");
+  if (bucket.objects) return t("emptying.has_files", { n: bucket.objects });
+  if (bucket.unfinishedMultipartUploads) return t("emptying.has_uploads");
   if (!bucket.versioning) return t("remove.hint");
-  return bucket.bytes ? t("remove.versions", { size: bytes(bucket.bytes) }) : t("remove.markers");
+  return bucket.bytes ? t("emptying.has_versions", { size: bytes(bucket.bytes) }) : t("emptying.may_have_markers");
 }
 
 export function DeleteBucket({ bucket }) {
   const [confirming, setConfirming] = useState(false);
   const name = nameOf(bucket);
   const submit = async ({ again: typedName }) => {
-    if (typedName !== name) throw new Error(t("remove.other_name"));
+    if (!isNameOf(bucket, typedName)) throw new Error(t("remove.other_name"));
     await change("DeleteBucket", undefined, { id: bucket.id });
     toast(t("remove.done", { name }));
     go("buckets");

@@ -14,8 +14,8 @@ export const PublicWriteWarning = ({ bucket }) =>
 
 export function Policy({ bucket, reload }) {
   const fetchText = async () => (await read("GetBucketPolicy", { bucketId: bucket.id })).policy ?? "";
-  // A preset changes the policy, so the text is fetched again when the presets change.
-  const result = useQuery(fetchText, [JSON.stringify(bucket.presetKeys)], 30);
+  // Presets and the public switch change the policy, so the text is fetched again after them.
+  const result = useQuery(fetchText, [JSON.stringify([bucket.presetKeys, bucket.publicAccess])], 30);
   const [original, setOriginal] = useState(null);
   const edit = () => withToast(async () => setOriginal(await fetchText()));
   const submit = async ({ policy }) => {

@@ -1,0 +1,7 @@
+"""What an owner does with the versions of a bucket. Each call does a bounded amount of work and
+returns a position from which the caller can continue, so the node keeps no state.
+
+    scan       finds deleted objects, and measures the space of old versions
+    recovery   makes an earlier version of one key current
+    emptying   removes all versions, delete markers and unfinished uploads
+"""

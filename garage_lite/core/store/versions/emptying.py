@@ -1,0 +1,127 @@
+"""Empties a bucket in steps: first its unfinished uploads, then old versions, then current ones.
+
+In this order, an interruption never makes an overwritten or deleted version current again. Locks
+are never bypassed. A delete marker stays while it hides a version that could not be removed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from garage_lite.core.errors import CallerError, NoSuchUpload
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.multipart.listing import UploadEntry
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.versions.scan import START, page_after
+from garage_lite.core.tasks import map_bounded
+
+STEP_VERSIONS: Final = 256
+"""Versions read in one step. With Object Lock, each removal is a compare-and-set of its own."""
+STEP_UPLOADS: Final = 32
+EXAMPLES_MAX: Final = 10
+"""Maximum kept versions that a report names."""
+
+
+class Phase(StrEnum):
+    UPLOADS = "uploads"
+    OLD = "old"
+    CURRENT = "current"
+
+
+class EmptyingPosition(NamedTuple):
+    phase: Phase = Phase.UPLOADS
+    marker: VersionListMarker = START
+
+
+@dataclass(slots=True)
+class EmptyingReport:
+    versions: int = 0
+    size: int = 0
+    delete_markers: int = 0
+    uploads: int = 0
+    kept: int = 0
+    """Versions whose removal was refused."""
+    kept_size: int = 0
+    examples: list[tuple[VersionEntry, str]] = field(default_factory=list)
+    """Some of the kept versions, each with the reason."""
+
+    def add(self, entry: VersionEntry, refusal: CallerError | None) -> None:
+        if refusal is not None:
+            self.kept += 1
+            self.kept_size += entry.size
+            if len(self.examples) < EXAMPLES_MAX:
+                self.examples.append((entry, refusal.message))
+        elif entry.is_marker:
+            self.delete_markers += 1
+        else:
+            self.versions += 1
+            self.size += entry.size
+
+
+def plan_current(page: VersionPage) -> tuple[list[VersionEntry], VersionListMarker | None]:
+    """Return the current versions of a page that are to be removed, and the start of the next page.
+
+    A delete marker at the end of the page is left to the next one, which shows what it hides.
+    """
+    entries, following = page.entries, None
+    if page.next is not None:
+        if entries[-1].is_marker and entries[-1].is_latest:
+            entries = entries[:-1]
+        following = VersionListMarker(entries[-1].key, None)
+    has_older = {entry.key for entry in entries if not entry.is_latest}
+    current = (entry for entry in entries if entry.is_latest)
+    return [one for one in current if not (one.is_marker and one.key in has_older)], following
+
+
+class Emptying:
+    """Runs steps, and adds up what they did in `report`."""
+
+    def __init__(self, listing: Listing, objects: Objects, uploads: Uploads, bucket: Bucket):
+        self._listing, self._objects, self._uploads = listing, objects, uploads
+        self._bucket = bucket
+        self.report = EmptyingReport()
+
+    async def step(self, at: EmptyingPosition) -> EmptyingPosition | None:
+        """Do one step. Return the next position, or None at the end of the bucket."""
+        if at.phase is Phase.UPLOADS:
+            if await self._abort_uploads():
+                return at
+            is_versioned = self._bucket.versioning.value != Versioning.OFF
+            return EmptyingPosition(Phase.OLD if is_versioned else Phase.CURRENT)
+        page = await page_after(self._listing, self._bucket.id, at.marker, limit=STEP_VERSIONS)
+        if at.phase is Phase.OLD:
+            await self._remove([entry for entry in page.entries if not entry.is_latest])
+            return at._replace(marker=page.next) if page.next else EmptyingPosition(Phase.CURRENT)
+        current, following = plan_current(page)
+        await self._remove(current)
+        return None if following is None else at._replace(marker=following)
+
+    async def _abort_uploads(self) -> bool:
+        """Abort a page of uploads, and return whether another page is worth reading."""
+
+        async def abort(entry: UploadEntry) -> bool:
+            with suppress(NoSuchUpload):  # completed or aborted concurrently
+                await self._uploads.abort(self._bucket.id, entry.key, entry.upload_id)
+                return True
+            return False
+
+        page = await self._uploads.list_uploads(self._bucket.id, limit=STEP_UPLOADS)
+        aborted = sum([done async for done in map_bounded(abort, [(e,) for e in page.entries])])
+        self.report.uploads += aborted
+        return page.next is not None and aborted > 0
+
+    async def _remove(self, entries: Sequence[VersionEntry]) -> None:
+        if not entries:
+            return
+        wanted = [DeleteKey(entry.key, entry.version_id) for entry in entries]
+        results = await self._objects.delete_many(self._bucket, wanted)
+        for entry, result in zip(entries, results, strict=True):
+            self.report.add(entry, result if isinstance(result, CallerError) else None)

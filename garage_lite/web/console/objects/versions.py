@@ -1,0 +1,122 @@
+"""Lists the versions of an object and the deleted objects of a bucket, and restores and removes
+versions."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, Final
+
+from aiohttp import web
+
+from garage_lite.core.errors import NoSuchKey, NoSuchVersion
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import NULL_VERSION_ID
+from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.versions.recovery import copy_to_current, undelete
+from garage_lite.core.store.versions.scan import DeletedPosition, find_deleted, page_after
+from garage_lite.web.admin.handlers.versions.cursors import format_cursor, parse_cursor
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.request import (
+    key_from,
+    object_handler,
+    requested_bucket,
+    requested_key,
+)
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
+
+HISTORY_VERSIONS: Final = 50
+
+
+async def list_history(ctx: RequestContext) -> web.StreamResponse:
+    """List the versions and delete markers of `key`, newest first."""
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    start, _ = parse_cursor(ctx.request.query.get("after"))
+    page = await page_after(ctx.node.s3.listing, bucket.id, start, key, HISTORY_VERSIONS)
+    entries = [entry for entry in page.entries if entry.key == key]
+    following = page.next if page.next and page.next.key == key else None
+    return as_json(
+        {
+            "versions": [_version_json(entry) for entry in entries],
+            "next": following and format_cursor(following),
+        }
+    )
+
+
+async def list_deleted(ctx: RequestContext) -> web.StreamResponse:
+    """List the deleted objects below `prefix`. A page can be empty although it has a `next`."""
+    bucket, query = await requested_bucket(ctx), ctx.request.query
+    prefix = key_from(query["prefix"]) if query.get("prefix") else b""
+    marker, pending = parse_cursor(query.get("after"), "[0-9]{0,18}")
+    start = DeletedPosition(marker, int(pending) if pending else None)
+    found, at = await find_deleted(ctx.node.s3.listing, bucket.id, prefix, start)
+    return as_json(
+        {
+            "objects": [_version_json(one.version) | {"deleted": one.deleted_ms} for one in found],
+            "next": at and format_cursor(at.marker, "" if at.deleted_ms is None else at.deleted_ms),
+        }
+    )
+
+
+def _version_json(entry: VersionEntry) -> dict[str, Any]:
+    return {
+        "key": entry.key.decode("utf-8", "replace"),
+        "version": entry.version_id,
+        "marker": entry.is_marker,
+        "latest": entry.is_latest,
+        "size": entry.size,
+        "modified": entry.mtime_ms,
+    }
+
+
+async def _requested_version(ctx: RequestContext) -> tuple[Bucket, bytes, str, dict[str, Any]]:
+    bucket, fields = await requested_bucket(ctx), await ctx.json()
+    key, version_id = key_from(fields.get("key")), fields.get("version")
+    if not isinstance(version_id, str) or not version_id:
+        raise bad_request("a version is missing")
+    return bucket, key, version_id, fields
+
+
+async def restore(ctx: RequestContext) -> web.StreamResponse:
+    """Add a copy of `version` as the current version of `key`."""
+    bucket, key, version_id, _ = await _requested_version(ctx)
+    s3 = ctx.node.s3
+    source = await s3.objects.head(bucket.id, key, version_id)
+    await copy_to_current(s3.objects, s3.copies, bucket, key, source)
+    return as_json({})
+
+
+async def restore_deleted(ctx: RequestContext) -> web.StreamResponse:
+    """Bring the deleted `key` back, whose last `version` the user saw. If the key has been written
+    again, it is left alone and `restored` is false."""
+    bucket, key, version_id, _ = await _requested_version(ctx)
+    s3 = ctx.node.s3
+    source = await s3.objects.head(bucket.id, key, version_id)
+    if not await undelete(s3.listing, s3.objects, bucket, key):
+        with suppress(NoSuchKey):
+            current = await s3.objects.head(bucket.id, key)
+            return as_json({"restored": current.timestamp == source.timestamp})
+        # There are too many delete markers to remove in one request.
+        await copy_to_current(s3.objects, s3.copies, bucket, key, source)
+    return as_json({"restored": True})
+
+
+async def remove(ctx: RequestContext) -> web.StreamResponse:
+    """Delete `version` of `key` permanently. A lock is never bypassed."""
+    bucket, key, version_id, fields = await _requested_version(ctx)
+    objects = ctx.node.s3.objects
+    if version_id == NULL_VERSION_ID:
+        # Every write without versioning gets this id, so it may no longer name what the user saw.
+        with suppress(NoSuchKey):
+            if (await objects.head(bucket.id, key, version_id)).mtime_ms != fields.get("modified"):
+                raise NoSuchVersion
+    await objects.delete(bucket, key, version_id)
+    return as_json({})
+
+
+ROUTES: Final = (
+    Route("GET", "/api/objects/{bucket}/versions", object_handler(list_history)),
+    Route("POST", "/api/objects/{bucket}/versions/restore", object_handler(restore)),
+    Route("POST", "/api/objects/{bucket}/versions/delete", object_handler(remove)),
+    Route("GET", "/api/objects/{bucket}/deleted", object_handler(list_deleted)),
+    Route("POST", "/api/objects/{bucket}/deleted/restore", object_handler(restore_deleted)),
+)

@@ -1,0 +1,55 @@
+// The versions of one file. Each can be downloaded, restored or deleted permanently.
+import { request, useQuery } from "../../../api.js";
+import { AsyncButton } from "../../../parts/async-button.js";
+import { Dialog } from "../../../parts/dialog.js";
+import { ErrorNotice, Notice, QueryResult, Tag } from "../../../parts/status.js";
+import { bytes, currentLanguage, sanitizeName, t } from "../../../texts.js";
+import { html, useState } from "../../../view.js";
+
+const withSeconds = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "medium" });
+
+/** `name` is the file's key. `changed()` is called after each restore or deletion. */
+export function HistoryDialog({ bucket, name, close, changed }) {
+  const path = `/api/objects/${bucket.id}`;
+  const [after, setAfter] = useState(null);
+  const result = useQuery(() => request(`${path}/versions`, { query: { key: name, after } }), [name, after]);
+  const [doomed, setDoomed] = useState(null);
+  const [outcome, setOutcome] = useState({});
+  const act = async (action, { key, version, modified }, done) => {
+    setOutcome({});
+    try {
+      await request(`${path}/versions/${action}`, { body: { key, version, modified } });
+      setOutcome({ done });
+      changed();
+    } catch (error) {
+      setOutcome({ error });
+    }
+    setDoomed(null);
+    await result.reload();
+  };
+  const actions = (one) => html`<div class="row">
+    ${!one.marker && html`<a class="button small quiet" download=${name.split("/").pop()}
+      href="${path}/content?${new URLSearchParams({ key: name, version: one.version })}">${t("download")}</a>`}
+    ${!one.marker && !one.latest && bucket.versioning === "Enabled" && html`<${AsyncButton} class="button small"
+      run=${() => act("restore", one, t("versions.copied"))}>${t("versions.restore")}<//>`}
+    <button class="button small quiet danger" onClick=${() => setDoomed(one.version)}>${t("delete")}</button></div>`;
+  const confirmation = (one) => html`<div class="stack tight">
+    <p role="alert">${t(one.marker ? "versions.sure_marker" : "versions.sure")} ${one.latest && t("versions.sure_latest")}</p>
+    <div class="row"><button class="button small" onClick=${() => setDoomed(null)}>${t("cancel")}</button>
+      <${AsyncButton} class="button small primary danger" run=${() => act("delete", one, t("versions.removed"))}>${t("versions.remove")}<//></div></div>`;
+  return html`
+    <${Dialog} title=${t("versions.history")} close=${close} wide>
+      <p class="mono">${sanitizeName(name)}</p>
+      ${bucket.versioning === "Suspended" && html`<${Notice}>${t("rewind.suspended")}<//>`}
+      ${outcome.done && html`<${Notice} kind="good">${outcome.done}<//>`}
+      <${ErrorNotice} error=${outcome.error} />
+      <${QueryResult} result=${result}>${({ versions }) => versions.length ? html`<ul class="names versions">${versions.map((one) => html`
+        <li key=${one.version}><div><strong>${withSeconds(one.modified)}</strong> ${one.latest && html`<${Tag} kind="good">${t("versions.current")}<//>`}
+            <p class="soft small-text">${one.marker ? t("versions.marker") : bytes(one.size)}</p></div>
+          ${doomed === one.version ? confirmation(one) : actions(one)}</li>`)}</ul>` : html`<p>${t(after ? "versions.no_older" : "versions.none")}</p>`}<//>
+      <div class="actions">
+        ${after && html`<button class="button" onClick=${() => setAfter(null)}>${t("versions.newest")}</button>`}
+        ${result.data?.next && html`<button class="button" onClick=${() => setAfter(result.data.next)}>${t("versions.older")}</button>`}
+        <button class="button" onClick=${close}>${t("close")}</button></div>
+    <//>`;
+}

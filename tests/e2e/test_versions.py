@@ -1,0 +1,144 @@
+"""Tests the console's screens for versions, deleted files, emptying and public access."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.clients.conftest import Site, boto_client
+from tests.e2e.browser import check_accessible, check_fits, picture
+from tests.e2e.client import Client
+
+NAME = 'docs/<img src=x> "a" & b.txt'
+
+
+@pytest.fixture(scope="module")
+def s3(node):
+    with closing(boto_client(Site(node.endpoint, node.create_key("versions")))) as client:
+        yield client
+
+
+def create(node, s3, name, **options):
+    """Create a bucket, and return the address of its page."""
+    s3.create_bucket(Bucket=name, **options)
+    found = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias=name)
+    return f"{node.url}/#/buckets/{found['id']}"
+
+
+def look(page, name):
+    check_accessible(page)
+    for width in (360, 1280):
+        page.set_viewport_size({"width": width, "height": 800})
+        check_fits(page)
+        picture(page, f"{name}-{width}")
+
+
+def press(within, name):
+    within.get_by_role("button", name=name, exact=True).click()
+
+
+def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
+    def content():
+        return s3.get_object(Bucket="papers", Key=NAME)["Body"].read()
+
+    url = create(node, s3, "papers")
+    page.goto(f"{url}/settings")
+    page.get_by_label("Keep old versions of files").check()
+    expect(page.get_by_text("There are no old versions.")).to_be_visible()
+    for body in (b"draft", b"the final"):
+        s3.put_object(Bucket="papers", Key=NAME, Body=body)
+    for _ in range(2):
+        s3.delete_object(Bucket="papers", Key=NAME)
+
+    page.goto(f"{url}/files")
+    page.get_by_role("link", name="Deleted files").click()
+    expect(page.get_by_text(NAME)).to_be_visible()
+    look(page, "deleted-files")
+    press(page, "Restore")
+    expect(page.get_by_text("1 file restored")).to_be_visible()
+    assert content() == b"the final"
+
+    s3.delete_object(Bucket="papers", Key=NAME)
+    page.reload()
+    press(page, "Version history")
+    dialog = page.get_by_role("dialog")
+    rows = dialog.get_by_role("listitem")
+    expect(rows).to_have_count(3)
+    look(page, "version-history")
+    with page.expect_download() as download:
+        rows.last.get_by_role("link", name="Download").click()
+    assert Path(download.value.path()).read_bytes() == b"draft"
+    press(rows.last, "Restore")
+    expect(rows).to_have_count(4)
+    assert content() == b"draft"
+    press(rows.last, "Delete")
+    press(dialog, "Delete permanently")
+    expect(rows).to_have_count(3)
+
+    foreign = {
+        "ID": "app",
+        "Status": "Enabled",
+        "Filter": {"And": {"Prefix": "log", "Tags": [{"Key": "<b>", "Value": "x"}]}},
+        "Expiration": {"Days": 9},
+    }
+    page.goto(f"{url}/settings")
+    expect(page.get_by_text("1 old version takes up 9")).to_be_visible()
+    rules = {"Rules": [foreign]}
+    s3.put_bucket_lifecycle_configuration(Bucket="papers", LifecycleConfiguration=rules)
+    press(page, "Expire old versions")
+    press(dialog, "Add")
+    expect(page.get_by_text("begins with “log”. Only for files tagged “<b>=x”.")).to_be_visible()
+    kept, added = s3.get_bucket_lifecycle_configuration(Bucket="papers")["Rules"]
+    assert kept == foreign and added["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
+    look(page, "versioning")
+
+
+def test_emptying_says_what_stayed(page, node, s3):
+    url = create(node, s3, "locked", ObjectLockEnabledForBucket=True)
+    s3.put_object(Bucket="locked", Key=NAME, Body=b"1", ObjectLockLegalHoldStatus="ON")
+    s3.put_object(Bucket="locked", Key="free", Body=b"2")
+    page.goto(f"{url}/settings")
+    press(page, "Empty this bucket")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_role("textbox").fill("other")
+    press(dialog, "Delete everything")
+    expect(dialog.get_by_role("alert")).to_be_visible()
+    assert s3.list_objects_v2(Bucket="locked")["KeyCount"] == 2
+    dialog.get_by_role("textbox").fill("Locked ")
+    press(dialog, "Delete everything")
+    expect(dialog).to_contain_text("not empty: 1 locked version")
+    expect(dialog).to_contain_text(NAME)
+    look(page, "emptying")
+    assert s3.list_objects_v2(Bucket="locked")["KeyCount"] == 1
+
+
+def test_a_bucket_is_made_public_and_private(page, node, s3):
+    def anonymous_status():
+        with closing(HTTPConnection(node.endpoint.removeprefix("http://"))) as connection:
+            connection.request("GET", "/open/a")
+            return connection.getresponse().status
+
+    url = create(node, s3, "open")
+    s3.put_object(Bucket="open", Key="a", Body=b"1")
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "arn:aws:s3:::open/x"}
+    s3.put_bucket_policy(Bucket="open", Policy=json.dumps({"Statement": [deny]}))
+    page.goto(f"{url}/access")
+    press(page, "Make public")
+    press(page.get_by_role("dialog"), "Make public")
+    expect(page.get_by_text("Anyone can read all files.")).to_be_visible()
+    assert anonymous_status() == 200
+    look(page, "public-bucket")
+    page.goto(f"{node.url}/#/buckets")
+    expect(page.get_by_role("rowheader", name="open Public")).to_be_visible()
+    look(page, "bucket-states")
+    page.goto(f"{url}/access")
+    press(page, "Make private")
+    press(page.get_by_role("dialog"), "Make private")
+    expect(page.get_by_text("This bucket is private.")).to_be_visible()
+    assert anonymous_status() == 403
+    assert json.loads(s3.get_bucket_policy(Bucket="open")["Policy"]) == {"Statement": [deny]}
