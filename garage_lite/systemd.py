@@ -40,6 +40,8 @@ class SystemdNotifier:
         `process` is this process's id, and `monotonic_us` reads CLOCK_MONOTONIC. Never raises.
         """
         self._address = _address(environ.get("NOTIFY_SOCKET", ""))
+        self.is_supervised = self._address is not None
+        """Whether a service manager runs this process."""
         self._monotonic_us = monotonic_us
         self._warned = False
         period_us = _number(environ.get("WATCHDOG_USEC", ""))

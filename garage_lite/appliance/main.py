@@ -45,18 +45,19 @@ from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_address
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import METALOG, Node
 from garage_lite.privileged.client import PrivilegedClient
-from garage_lite.privileged.protocol import SOCKET
+from garage_lite.privileged.protocol import SOCKET, Refused
 from garage_lite.server.main import (
     install_signal_handlers,
     serving,
     startup_error_message,
     tune_interpreter,
 )
-from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
+from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.console.auth.origin_check import OriginCheck
@@ -74,6 +75,9 @@ CARD_SETTINGS: Final = "garage-lite.toml"
 CARD_CODE: Final = "garage-lite-setup.txt"
 JOIN_SECONDS_MAX: Final = 60.0
 """Maximum time for the cluster layout to reach a node that has just joined."""
+DISK_CHECK_SECONDS: Final = 1.0
+DISK_GONE_STATUS: Final = 74
+"""The exit status after the data disk was disconnected: EX_IOERR in sysexits.h."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +123,10 @@ async def _run(options: ApplianceOptions) -> int:
         console.staged_package.discard()
         if console.account.is_claimed and console.progress.state is WizardState.UNCLAIMED:
             await console.progress.advance(WizardEvent.CLAIMED)
+        try:
+            await console.account.apply_reset()  # now, so that the new code is published below
+        except OSError as error:
+            log.error("The console's password can't be reset: %s", error)
         console.account.setup_code(_setup_code_from_card(files, options.card))
         code_files = [
             *options.code_files,
@@ -144,6 +152,8 @@ async def _run(options: ApplianceOptions) -> int:
             notifier.ready()
             await appliance.resume()
             notify_launcher(appliance.failure)
+            await stop.enter_async_context(in_background(appliance.follow_disk()))
+            await stop.enter_async_context(in_background(appliance.update_mounts()))
             await stopping.wait()
             log.info("Stopping")
             notifier.stopping()
@@ -205,6 +215,10 @@ class Appliance:
         self._running: contextlib.AsyncExitStack | None = None
         self._node: Node | None = None
         self._lock = asyncio.Lock()
+        self._awaited_directory: str | None = None
+        """The metadata directory, while the node does not start because its disk is missing."""
+        self._disk: tuple[str, int] | None = None
+        """The running node's metadata directory and the number of its file system."""
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
 
     @property
@@ -230,6 +244,7 @@ class Appliance:
         If it fails to start, `failure` holds the reason and the call may be retried.
         """
         async with self._lock:
+            self._awaited_directory = None
             try:
                 await self.restorer.commit()
                 if self._running is not None or not self._files.exists(self._config_path):
@@ -254,14 +269,58 @@ class Appliance:
             directory = tomllib.loads(text.decode()).get("metadata_dir", "")
         except ValueError:
             return  # `load` reports the syntax error
-        if not any(self._files.exists(f"{directory}/{name}") for name in (SECRET_NAME, METALOG)):
+        if not self._holds_node(directory):
+            self._awaited_directory = directory
             raise DataDirError(
                 f"{directory} is empty: its disk is not connected or not mounted."
                 " Connect it, then try again"
             )
 
+    def _holds_node(self, directory: str) -> bool:
+        return any(self._files.exists(f"{directory}/{name}") for name in (SECRET_NAME, METALOG))
+
+    async def follow_disk(self) -> None:
+        """Keep calling `check_disk`, until cancelled."""
+        while True:
+            await asyncio.sleep(DISK_CHECK_SECONDS)
+            await self.check_disk()
+
+    async def check_disk(self) -> None:
+        """Start the node if its missing disk has appeared. Exit if the running node's disk is gone
+        and systemd will restart this process.
+
+        The node's open files stay broken when the disk returns. It exits without an orderly
+        shutdown, as in a power cut, so that it writes no outdated state to the remounted disk.
+        """
+        awaited, disk = self._awaited_directory, self._disk
+        if awaited is not None and await asyncio.to_thread(self._holds_node, awaited):
+            log.info("%s is available: starting the node", awaited)
+            await self.resume()
+        elif (
+            disk and self._notifier.is_supervised and await asyncio.to_thread(self._is_gone, *disk)
+        ):
+            log.error("The disk of %s was disconnected: restarting to wait for it", disk[0])
+            exit_now(DISK_GONE_STATUS)
+
+    def _is_gone(self, directory: str, device: int) -> bool:
+        try:
+            return self._files.device(directory) != device
+        except OSError as error:
+            # The node's health checks report the errors of a disk that is still mounted.
+            return isinstance(error, FileNotFoundError)
+
+    async def update_mounts(self) -> None:
+        """Have the privileged service update the data disk's mount unit, if there is one."""
+        directory = self._awaited_directory or (self._disk[0] if self._disk else "")
+        if directory.startswith("/srv/disk-"):
+            try:
+                await PrivilegedClient(self._options.caretaker).call("update_mounts")
+            except Refused as refused:
+                log.warning("The data disk's mount unit was not updated: %s", refused.message)
+
     async def abandon_node(self) -> None:
         async with self._lock:
+            self._awaited_directory = None
             if self._running is None and self._files.exists(self._config_path):
                 self._files.rename(self._config_path, f"{self._config_path}.old")
                 await asyncio.to_thread(self._files.sync_directory, self._options.directory)
@@ -350,6 +409,7 @@ class Appliance:
         stop = contextlib.AsyncExitStack()
         try:
             stop.enter_context(locked(config.metadata_dir))
+            device = await asyncio.to_thread(self._files.device, config.metadata_dir)
             node = await stop.enter_async_context(
                 serving(config, self._console_listeners, self._notifier)
             )
@@ -357,10 +417,12 @@ class Appliance:
             await stop.aclose()
             raise
         self._running, self._node = stop, node
+        self._disk = (config.metadata_dir, device)
         return node
 
     async def stop(self) -> None:
         running, self._running, self._node = self._running, None, None
+        self._disk = None
         if running is not None:
             await running.aclose()
 

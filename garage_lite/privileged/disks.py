@@ -26,7 +26,14 @@ EMPTY_CHECK_BYTES: Final = 1024 * 1024
 FORMAT_SECONDS_MAX: Final = 600
 MOUNT_SECONDS_MAX: Final = 90
 LABEL: Final = "garage-lite"
+FOLDER: Final = "garage-lite"
+"""The node's folder on a data disk."""
 UNITS: Final = "/etc/systemd/system"
+_REUSABLE: Final = frozenset({"ext4", "btrfs", "xfs"})
+_UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_BAD_SECTOR_ATTRIBUTES: Final = frozenset({5, 197, 198})
+_BAD_SECTOR_NAMES: Final = re.compile(r"realloc|retire|pending|unc|bad|fail|err", re.IGNORECASE)
+"""Vendors reuse attribute numbers: on some SSDs, 198 counts the gigabytes read."""
 
 
 class Owner(NamedTuple):
@@ -90,9 +97,7 @@ class Disks:
         found = self._require_unused(id)
         if not _is_ours(found):
             raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
-        for other in self.list_devices():
-            if other["uuid"] == found["uuid"] and other["name"] != found["name"]:
-                raise Refused("copy", f"{found['name']} is a copy of {other['name']}")
+        self._refuse_copy(found)
         path = self._mount(found["uuid"])
         if self.system.owner(path) != self.owner.uid:  # user ids differ between installations
             log.info("Giving what is in %s to user %d", path, self.owner.uid)
@@ -100,6 +105,51 @@ class Disks:
             argv = ("chown", "--recursive", "--no-dereference", owner, path)
             self.run_checked(*argv, seconds=FORMAT_SECONDS_MAX)
         return path
+
+    def reuse(self, id: str) -> str:
+        """Mount the largest Linux file system of a disk persistently, and return its path.
+
+        FOLDER is created there for the node, and nothing outside it changes. Raises Refused or
+        OSError.
+        """
+        found = self._require_unused(id)
+        part = _reusable_part(found)
+        if part is None:
+            raise Refused("foreign", f"{found['name']} has no ext4, btrfs or xfs file system")
+        self._refuse_copy(part)
+        path = self._mount(part["uuid"], part["fstype"])
+        self.make_folder(f"{path}/{FOLDER}", has_owners=True)
+        return path
+
+    def make_folder(self, folder: str, *, has_owners: bool) -> None:
+        """Create a folder on a mounted disk, and give it to the node's user. Raises Refused."""
+        # This process's sandbox may see the disk as read-only, so systemd runs the commands.
+        on_disk = ["systemd-run", "--quiet", "--collect", "--wait", "--pipe"]
+        self.run_checked(*on_disk, "mkdir", "--parents", "--mode=0700", folder)
+        if has_owners:  # user ids differ between installations
+            owner = f"{self.owner.uid}:{self.owner.gid}"
+            argv = ("chown", "--recursive", "--no-dereference", owner, folder)
+            self.run_checked(*on_disk, *argv, seconds=FORMAT_SECONDS_MAX)
+
+    def update_units(self) -> None:
+        """Rewrite the data disks' mount units that mount their disk only at boot, as version 0.1.0
+        wrote them. Raises Refused or OSError."""
+        prefix = systemd_escape(f"{self.mounts}/disk-")
+        for unit in self.system.names(UNITS):
+            if not (unit.startswith(prefix) and unit.endswith(".mount")):
+                continue
+            text = self.system.read(f"{UNITS}/{unit}")
+            uuid = _UUID.search(text)
+            if uuid is None or text != _boot_only_unit(self._path(uuid[0]), uuid[0]):
+                continue  # up to date, or edited by the owner
+            self.system.replace(f"{UNITS}/{unit}", mount_unit(self._path(uuid[0]), uuid[0]))
+            self.run_checked("systemctl", "reenable", unit)
+
+    def _refuse_copy(self, part: Mapping[str, Any]) -> None:
+        for disk in self.list_devices():
+            for other in device_tree(disk):
+                if other["uuid"] == part["uuid"] and other["name"] != part["name"]:
+                    raise Refused("copy", f"{part['name']} is a copy of {other['name']}")
 
     def _require_unused(self, id: str) -> Mapping[str, Any]:
         """Return the disk if it is still present and unused. Raises Refused otherwise."""
@@ -110,9 +160,12 @@ class Disks:
             raise Refused("in_use", f"{found['name']} is in use")
         return found
 
-    def _mount(self, uuid: str) -> str:
-        path = f"{self.mounts}/disk-{uuid[:8]}"
-        self.enable_mount(path, mount_unit(path, uuid))
+    def _path(self, uuid: str) -> str:
+        return f"{self.mounts}/disk-{uuid[:8]}"
+
+    def _mount(self, uuid: str, file_system: str = "ext4") -> str:
+        path = self._path(uuid)
+        self.enable_mount(path, mount_unit(path, uuid, file_system))
         return path
 
     def enable_mount(self, path: str, text: str) -> None:
@@ -156,6 +209,7 @@ class Disks:
             if part["fstype"]
         )
         health, celsius = self._health(name)
+        reusable = _reusable_part(found) if state == "full" else None
         return HostDisk(
             id=_id(found),
             name=name,
@@ -166,6 +220,7 @@ class Disks:
             holds=", ".join(systems)[:200],
             health=health,
             celsius=celsius,
+            reusable_bytes=0 if reusable is None else int(reusable["size"]),
         )
 
     def _is_used(self, found: Mapping[str, Any]) -> bool:
@@ -219,12 +274,14 @@ def parse_smart_report(report: Mapping[str, Any]) -> tuple[str, int | None]:
 def _is_worn(report: Mapping[str, Any]) -> bool:
     """Return whether the disk has had unreadable sectors or has used up its rated write
     endurance."""
-    raw = {
-        each["id"]: each["raw"]["value"]
+    has_bad_sectors = any(
+        each["raw"]["value"]
         for each in report.get("ata_smart_attributes", {}).get("table", ())
-    }
+        if each["id"] in _BAD_SECTOR_ATTRIBUTES
+        and ("name" not in each or _BAD_SECTOR_NAMES.search(each["name"]))
+    )
     used = report.get("nvme_smart_health_information_log", {}).get("percentage_used", 0)
-    return bool(raw.get(5) or raw.get(197) or raw.get(198)) or used >= 100
+    return has_bad_sectors or used >= 100
 
 
 def kind_of(found: Mapping[str, Any]) -> str:
@@ -247,8 +304,18 @@ def _disk_and_partitions(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]
 
 
 def _is_ours(found: Mapping[str, Any]) -> bool:
-    uuid = re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", found["uuid"] or "")
+    uuid = _UUID.fullmatch(found["uuid"] or "")
     return found["fstype"] == "ext4" and found["label"] == LABEL and uuid is not None
+
+
+def _reusable_part(found: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the disk's largest file system that can hold a node's data, if it has one."""
+    parts = (
+        part
+        for part in _disk_and_partitions(found)
+        if part["fstype"] in _REUSABLE and _UUID.fullmatch(part["uuid"] or "") and not part["ro"]
+    )
+    return max(parts, key=lambda part: int(part["size"]), default=None)
 
 
 def _id(found: Mapping[str, Any]) -> str:
@@ -272,17 +339,33 @@ def systemd_escape(path: str) -> str:
     return kept.replace("/", "-")
 
 
-def mount_unit(path: str, uuid: str) -> str:
+def mount_unit(path: str, uuid: str, file_system: str = "ext4") -> str:
     """Return the text of the systemd mount unit for a data disk.
 
-    The machine also boots without the disk. The node waits briefly for it and then reports it
-    missing.
+    The device itself wants the unit, so the disk is checked and mounted whenever it appears, and
+    booting never waits for a missing disk. The unmount is lazy because the node still has files
+    open when the disk is unplugged.
     """
+    device = f"/dev/disk/by-uuid/{uuid}"
+    unit = f"{systemd_escape(device)}.device"
+    check = f"systemd-fsck@{systemd_escape(device)}.service"
+    return (
+        "# Made by Garage Lite for a disk that was chosen in its setup.\n"
+        f"[Unit]\nDescription=Data disk of Garage Lite\nBindsTo={unit}\n"
+        f"Wants={check}\nAfter={unit} {check}\nBefore=garage-lite.service\n\n"
+        f"[Mount]\nWhat={device}\nWhere={path}\nType={file_system}\n"
+        "Options=nofail,noatime,nosuid,nodev,noexec\nLazyUnmount=yes\n\n"
+        f"[Install]\nWantedBy={unit}\n"
+    )
+
+
+def _boot_only_unit(path: str, uuid: str) -> str:
+    """Return the mount unit as version 0.1.0 wrote it."""
     device = f"/dev/disk/by-uuid/{uuid}"
     check = f"systemd-fsck@{systemd_escape(device)}.service"
     return (
         "# Made by Garage Lite for a disk that was chosen in its setup.\n"
-        f"[Unit]\nDescription=Data disk of Garage Lite\nJobTimeoutSec={MOUNT_SECONDS_MAX - 30}\n"
+        "[Unit]\nDescription=Data disk of Garage Lite\nJobTimeoutSec=60\n"
         f"Wants={check}\nAfter={check}\nBefore=garage-lite.service\n\n"
         f"[Mount]\nWhat={device}\nWhere={path}\nType=ext4\n"
         "Options=noatime,nosuid,nodev,noexec\n\n"

@@ -1,14 +1,15 @@
-"""Controls the machine's clock, Wi-Fi and power."""
+"""Controls the machine's clock, Wi-Fi, name and power, and reads its log."""
 
 from __future__ import annotations
 
 import hashlib
+import json
 import logging
 import re
 from typing import Final
 
 from garage_lite.privileged.commands import HostSystem
-from garage_lite.privileged.protocol import Refused
+from garage_lite.privileged.protocol import RESPONSE_BYTES_MAX, Refused
 
 log = logging.getLogger("garage_lite.caretaker.board")
 
@@ -16,6 +17,11 @@ NETWORK_MANAGER_UNIT: Final = "NetworkManager.service"
 """If NetworkManager is running, it would undo the Wi-Fi changes made here."""
 SUPPLICANT: Final = "/etc/wpa_supplicant/wpa_supplicant-{}.conf"
 NETWORKS_MAX: Final = 8
+LOG_SECTIONS: Final = {
+    "Garage Lite": ("--unit=garage-lite*", "--lines=1000"),
+    "System warnings": ("--priority=warning", "--lines=300"),
+}
+"""The parts of the journal that `read_log` returns, with their options for journalctl."""
 _BLOCK: Final = re.compile(r"^network=\{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
 _COUNTRY: Final = re.compile(r"^country=.*\n", re.MULTILINE)
 
@@ -70,6 +76,20 @@ class HostControl:
         for action in ("enable", "restart"):
             self._run_checked("systemctl", action, unit)
 
+    def set_hostname(self, name: str) -> None:
+        """Rename the machine. Running services keep the old name until they restart. Raises
+        Refused."""
+        self._run_checked("hostnamectl", "set-hostname", name)
+
+    def read_log(self) -> dict[str, str]:
+        """Return the newest lines of each of LOG_SECTIONS. Raises Refused."""
+        argv = ("journalctl", "--no-pager", "--quiet", "--no-hostname", "--output=short-iso")
+        size_max = RESPONSE_BYTES_MAX // len(LOG_SECTIONS) - 1024
+        return {
+            title: newest_lines(self._run_checked(*argv, *options), size_max)
+            for title, options in LOG_SECTIONS.items()
+        }
+
     def shut_down(self, action: str) -> None:
         """Shut down in order, stopping services first. `action` is "reboot" or "poweroff". Raises
         Refused."""
@@ -81,6 +101,19 @@ class HostControl:
         if result.status:
             raise Refused("failed", f"{' '.join(argv)}: {result.stderr[-500:]}")
         return result.output
+
+
+def newest_lines(text: str, size_max: int) -> str:
+    """Return the last lines of `text` that take at most `size_max` bytes in JSON. Very long lines
+    are shortened."""
+    kept: list[str] = []
+    for line in reversed(text.splitlines()):
+        kept.append(f"{line[:2000]}\n")
+        size_max -= len(json.dumps(kept[-1]))
+        if size_max < 0:
+            kept.pop()
+            break
+    return "".join(reversed(kept))
 
 
 def with_network(text: str, network: str, passphrase: str, country: str) -> str:

@@ -24,6 +24,7 @@ REQUEST_BYTES_MAX: Final = 4 * KIB
 RESPONSE_BYTES_MAX: Final = 256 * KIB
 WEB_PORTS: Final = (80, 443)
 """The ports that `bind_web_port` binds. Its request also carries a socket (web_ports.py)."""
+HOSTNAME: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 BACKUP_MOUNT: Final = "backup-"
 """The name of a backup disk's mount point, before the id of its volume."""
 BACKUPS: Final = "garage-lite-backups"
@@ -71,6 +72,8 @@ OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
         "confirmation": _text(r"[a-z0-9]{0,16}"),
     },
     "mount_disk": {"disk": _DISK},
+    "reuse_disk": {"disk": _DISK},
+    "update_mounts": {},
     "list_volumes": {},
     "attach_volume": {"volume": _VOLUME},
     "format_volume": {"disk": _DISK, "confirmation": _text(r"[a-z0-9]{0,16}")},
@@ -85,6 +88,8 @@ OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
         "passphrase": _text(r"|[ -~]{8,63}"),
         "country": _text(r"|[A-Z]{2}"),
     },
+    "set_hostname": {"name": _text(HOSTNAME)},
+    "read_log": {},
     "bind_web_port": {"port": lambda value: type(value) is int and value in WEB_PORTS},
     "install_update": {},
     "restart_box": {},
@@ -115,6 +120,8 @@ class HostDisk(NamedTuple):
     health: str
     """The disk's SMART self-assessment: "good", "worn" or "failing". Empty if it reports none."""
     celsius: int | None
+    reusable_bytes: int = 0
+    """The size of the Linux file system that `reuse_disk` would mount, or 0 if there is none."""
 
 
 class Volume(NamedTuple):

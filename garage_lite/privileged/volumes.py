@@ -15,7 +15,6 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from garage_lite.privileged.disks import (
-    FORMAT_SECONDS_MAX,
     MOUNT_SECONDS_MAX,
     UNITS,
     Disks,
@@ -34,6 +33,15 @@ _DATA_MOUNTS: Final = ("/srv/", "/mnt/", "/media/")
 """A disk with a mount anywhere else belongs to the system and is left alone."""
 _EFI_LABELS: Final = frozenset({"EFI", "ESP"})
 _INSPECT_MOUNT: Final = "inspect-"
+_NO_REPLAY: Final = {
+    "ext3": "noload",
+    "ext4": "noload",
+    "xfs": "norecovery",
+    "f2fs": "norecovery",
+    "btrfs": "rescue=nologreplay",
+}
+"""Even a read-only mount replays the journal, which writes to the disk and damages a hibernated
+system. These options prevent that."""
 
 
 class Volumes:
@@ -73,11 +81,15 @@ class Volumes:
         volume, _ = self._require(id)
         if volume.mounted_at:
             return volume.mounted_at[0]
-        path = self._inspect_path(id)
+        path, options = self._inspect_path(id), f"ro,{self._options(volume.file_system)}"
+        # The newest backup on a disk that was just unplugged may be only in its journal.
+        is_for_backups = volume.kind == "usb" or volume.label == LABEL
+        if not is_for_backups and volume.file_system in _NO_REPLAY:
+            options += f",{_NO_REPLAY[volume.file_system]}"
         self._disks.run_checked(
             *("systemd-mount", "--quiet", "--collect", "--fsck=no", "--automount=no"),
             *("--property=LazyUnmount=yes", f"--type={self._driver(volume.file_system)}"),
-            *(f"--options=ro,{self._options(volume.file_system)}", f"/dev/{volume.name}", path),
+            *(f"--options={options}", f"/dev/{volume.name}", path),
             seconds=MOUNT_SECONDS_MAX,
         )
         return path
@@ -95,14 +107,8 @@ class Volumes:
         path = f"{self._disks.mounts}/{BACKUP_MOUNT}{_id(uuid)}"
         unit = backup_unit(path, uuid, self._driver(file_system), self._options(file_system))
         self._disks.enable_mount(path, unit)
-        # This process's sandbox may see the disk as read-only, so systemd runs the commands.
-        on_disk = ["systemd-run", "--quiet", "--collect", "--wait", "--pipe"]
         folder = f"{path}/{BACKUPS}"
-        self._disks.run_checked(*on_disk, "mkdir", "--parents", "--mode=0700", folder)
-        if file_system in _WITH_OWNERS:  # user ids differ between installations
-            owner = f"{self._owner.uid}:{self._owner.gid}"
-            argv = ("chown", "--recursive", "--no-dereference", owner, folder)
-            self._disks.run_checked(*on_disk, *argv, seconds=FORMAT_SECONDS_MAX)
+        self._disks.make_folder(folder, has_owners=file_system in _WITH_OWNERS)
         return folder
 
     def _driver(self, file_system: str) -> str:

@@ -196,6 +196,8 @@ def install_signal_handlers() -> ShutdownEvent:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, shutdown.stop)
+    # Until the node's listeners take this signal over, there is nothing to reload.
+    loop.add_signal_handler(signal.SIGHUP, log.info, "Nothing to reload: the node is not running")
     if installed_as() is InstallKind.ONE_FILE:
         loop.add_signal_handler(RESTART_SIGNAL, shutdown.restart)
     return shutdown

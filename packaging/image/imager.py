@@ -19,6 +19,13 @@ DEVICES: Final = {
     "armhf": ("Garage Lite (32-bit)", "Raspberry Pi 2 and 3", ["pi3-32bit", "pi2-32bit"]),
 }
 """By architecture: name, description, and Imager's words for the boards."""
+BOARDS: Final = {
+    "Raspberry Pi 4": ("Model B", ["pi4-64bit"]),
+    "Raspberry Pi 3": ("Model B and B+", ["pi3-64bit", "pi3-32bit"]),
+    "Raspberry Pi 2": ("Model B", ["pi2-32bit"]),
+}
+"""The boards on Imager 2's first page, which can't be left without choosing one: description and
+tags by name."""
 CHUNK_BYTES: Final = 1 << 20
 
 
@@ -33,8 +40,25 @@ def write(directory: Path, url: str, day: datetime.date) -> Path:
         raise SystemExit(f"there is no image for a Raspberry Pi in {directory}")
     shutil.copy(environment.ROOT / ICON, directory)
     made = directory / NAME
-    made.write_text(json.dumps({"os_list": entries}, indent=1) + "\n")
+    listing = {"imager": {"devices": boards(entries)}, "os_list": entries}
+    made.write_text(json.dumps(listing, indent=1) + "\n")
     return made
+
+
+def boards(entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The boards for which there is an image."""
+    offered = {tag for each in entries for tag in each["devices"]}
+    return [
+        {
+            "name": name,
+            "description": description,
+            "icon": entries[0]["icon"],
+            "tags": tags,
+            "matching_type": "exclusive",
+        }
+        for name, (description, tags) in BOARDS.items()
+        if offered.intersection(tags)
+    ]
 
 
 def entry(path: Path, url: str, day: datetime.date) -> dict[str, Any]:

@@ -21,6 +21,7 @@ PACKAGES: Final = (
     *("systemd-resolved", "systemd-timesyncd", "avahi-daemon", "ca-certificates", "netbase"),
     *("iproute2", "iputils-ping", "wpasupplicant", "wireless-regdb", "openssh-server"),
     *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades", "lego"),
+    "smartmontools",
 )
 RASPBERRY_PACKAGES: Final = ("raspi-firmware", "firmware-brcm80211", "busybox-static")
 HARDWARE: Final = {
@@ -41,6 +42,7 @@ UNUSED: Final = (
 SERVICES: Final = (
     *("systemd-networkd", "systemd-resolved", "systemd-timesyncd", "garage-lite-grow"),
     *("garage-lite-settings", "garage-lite-notice.path", "garage-lite-notice.service"),
+    "garage-lite-reset",
 )
 _IDLE: Final = ("/usr/sbin/update-initramfs", "/usr/bin/python3.13")
 _IDLE_MEANWHILE: Final = tuple(
@@ -93,6 +95,8 @@ def make(root: Path, arch: Architecture, package: Path) -> None:
     shutil.copy(HERE / "settings.py", root / "usr/local/sbin/garage-lite-settings")
     (root / "usr/local/sbin/garage-lite-settings").chmod(0o755)
     roots.run_inside(root, ["systemctl", "enable", *SERVICES], {})
+    # Only smartctl is needed. The daemon would wake sleeping disks, and has no way to send mail.
+    roots.run_inside(root, ["systemctl", "mask", "smartmontools.service"], {})
     forget_identity(root)
     # A board without a clock of its own starts no earlier than this.
     (root / "usr/lib/clock-epoch").touch()

@@ -123,3 +123,21 @@ def test_how_it_looks(browser: Browser, box: Appliance, locale: str) -> None:
                 check_accessible(page)
                 check_fits(page)
                 picture(page, f"disks-{locale[:2]}-{name}-{scheme}")
+
+
+def test_a_linux_disk_can_be_kept_or_erased(
+    browser: Browser, box: Appliance, machine: SimBox
+) -> None:
+    uuid = "0123abcd-0000-4000-8000-000000000002"
+    old = SimDisk("sdd", 10**12, "Laptop SSD", tran="sata", file_system="ext4", uuid=uuid)
+    machine.plug(old)
+    with opened(browser) as (page, _):
+        claim(page, box)
+        expect(page.get_by_role("radio", name="Laptop SSD")).to_have_count(2)
+        expect(page.get_by_label("type sdd")).to_have_count(1)
+        assert old.mounted is None
+        page.get_by_role("radio", name="Keep the files").check()
+        picture(page, "disk-reused")
+        page.locator("main form .button.primary").click()
+        expect(page).to_have_url(f"{box.url}/setup/cluster")
+    assert (old.uuid, old.mounted) == (uuid, f"{box.directory}/srv/disk-0123abcd")

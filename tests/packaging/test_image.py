@@ -155,6 +155,9 @@ def test_imager_gets_all_that_it_checks(tmp_path: Path) -> None:
     (tmp_path / "garage-lite-1.0-amd64.img.xz").write_bytes(b"no image for a Raspberry Pi")
     made = imager.write(tmp_path, "https://example.org", datetime.date(2026, 12, 18))
     (entry,) = json.loads(made.read_text())["os_list"]
+    boards = json.loads(made.read_text())["imager"]["devices"]
+    assert [board["name"] for board in boards] == ["Raspberry Pi 4", "Raspberry Pi 3"]
+    assert all(board["description"] and {*board["tags"]} & {*entry["devices"]} for board in boards)
     assert entry["url"] == "https://example.org/garage-lite-1.0-arm64.img.xz"
     assert (tmp_path / entry["icon"].rpartition("/")[2]).exists()
     assert entry["extract_size"] == len(raw)

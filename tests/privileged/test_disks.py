@@ -8,6 +8,7 @@ from garage_lite.privileged.disks import Disks, Owner, parse_smart_report, syste
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox, SimDisk
 
+OTHER = "0123abcd-0000-4000-8000-000000000002"
 WRITING = {"wipefs", "mkfs.ext4", "systemctl"}
 SYSTEM = SimDisk("mmcblk0", tran="mmc", file_system="ext4", mounted="/")
 NEW = SimDisk("sda", model="Samsung T7", serial="S1")
@@ -48,7 +49,7 @@ def test_what_is_told_of_each_disk() -> None:
         "mmcblk0": "in_use", "sda": "empty", "sdb": "full", "sdc": "in_use", "sdd": "full",
         "sde": "full",
     }  # fmt: skip
-    assert told["sda"][2:] == ("Samsung T7", 10**12, "usb", "empty", "", "good", 31)
+    assert told["sda"][2:] == ("Samsung T7", 10**12, "usb", "empty", "", "good", 31, 0)
     assert (told["sdb"].holds, told["sdb"].health) == ('ntfs "Photos"', "")
     assert (told["mmcblk0"].kind, told["sdc"].kind) == ("sd", "disk")
 
@@ -127,13 +128,68 @@ def test_a_disk_of_another_box_is_mounted_as_it_is() -> None:
     uuid = "0badcafe-0000-4000-8000-000000000001"
     made = SimDisk("sda", file_system="ext4", label="garage-lite", uuid=uuid, owner=33)
     made.in_partition = False
-    box, found = disks(made, SimDisk("sdb", file_system="ext4", label="photos", uuid=uuid))
+    box, found = disks(made, SimDisk("sdb", file_system="ext4", label="photos", uuid=OTHER))
     assert [disk.state for disk in found.all()] == ["ours", "full"]
     assert refused(found, id_of(found, "sda"), "") == "unconfirmed"
     assert found.mount(id_of(found, "sda")) == "/srv/disk-0badcafe" == made.mounted
     assert made.owner == 997 and not any(words[0] == "mkfs.ext4" for words in box.ran)
     with pytest.raises(Refused, match="not formatted by"):
         found.mount(id_of(found, "sdb"))
+
+
+def test_a_data_disk_is_mounted_again_when_it_is_plugged_in_again() -> None:
+    box, found = disks(SimDisk("sda"))
+    path = found.format(id_of(found, "sda"), "")
+    disk = box.unplug("sda")
+    assert disk.mounted is None
+    box.plug(disk)
+    assert disk.mounted == path
+
+
+def test_a_released_mount_unit_is_updated_unless_it_was_edited() -> None:
+    released = (
+        "# Made by Garage Lite for a disk that was chosen in its setup.\n[Unit]\n"
+        "Description=Data disk of Garage Lite\nJobTimeoutSec=60\nWants={check}\nAfter={check}\n"
+        f"Before=garage-lite.service\n\n[Mount]\nWhat=/dev/disk/by-uuid/{OTHER}\n"
+        "Where=/srv/disk-0123abcd\nType=ext4\nOptions=noatime,nosuid,nodev,noexec\n\n"
+        "[Install]\nWantedBy=multi-user.target\n"
+    ).format(check=f"systemd-fsck@{systemd_escape(f'/dev/disk/by-uuid/{OTHER}')}.service")
+    unit = "/etc/systemd/system/srv-disk\\x2d0123abcd.mount"
+    box, found = disks()
+    box.files[unit] = edited = released.replace("noatime", "relatime")
+    found.update_units()
+    assert box.files[unit] == edited and not box.ran
+    box.files[unit] = released
+    found.update_units()
+    found.update_units()
+    assert box.ran == [("systemctl", "reenable", "srv-disk\\x2d0123abcd.mount")]
+    disk = SimDisk("sda", file_system="ext4", uuid=OTHER)
+    box.plug(disk)
+    assert disk.mounted == "/srv/disk-0123abcd"
+
+
+def test_a_linux_disk_is_untouched_until_it_is_reused_or_erased() -> None:
+    box, found = disks(
+        SimDisk("sda", tran="sata", file_system="xfs", uuid=OTHER),
+        SimDisk("sdb", file_system="ntfs", uuid="0123ABCD"),
+    )
+    assert [(d.state, d.reusable_bytes) for d in found.all()] == [("full", 10**12), ("full", 0)]
+    with pytest.raises(Refused, match="has no ext4"):
+        found.reuse(id_of(found, "sdb"))
+    assert not wrote(box)
+    assert found.reuse(id_of(found, "sda")) == "/srv/disk-0123abcd" == box.disks["sda"].mounted
+    assert box.disks["sda"].file_system == "xfs" and "Type=xfs" in next(iter(box.files.values()))
+    changed = {words[-1] for words in box.ran if words[0] == "systemd-run"}
+    assert changed == {"/srv/disk-0123abcd/garage-lite"}
+
+
+@pytest.mark.parametrize(
+    ("name", "health"), [("Host_Reads_GiB", "good"), ("Offline_Uncorrectable", "worn")]
+)
+def test_attribute_198_counts_only_if_it_is_about_bad_sectors(name: str, health: str) -> None:
+    table = [{"id": 198, "name": name, "raw": {"value": 12}}]
+    report = {"smart_status": {"passed": True}, "ata_smart_attributes": {"table": table}}
+    assert parse_smart_report(report) == (health, None)
 
 
 def test_a_disk_that_can_t_be_mounted_leaves_no_unit() -> None:

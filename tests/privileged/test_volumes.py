@@ -86,3 +86,12 @@ def test_formatting_needs_the_name_of_a_disk_that_is_not_empty(box, volumes):
         volumes.format(disk.id, "")
     assert volumes.format(disk.id, "sdc").startswith(box.disks["sdc"].mounted)
     assert box.disks["sdc"].label == "garage-backup"
+
+
+@pytest.mark.parametrize(("transport", "replays"), [("sata", False), ("usb", True)])
+def test_looking_for_backups_does_not_replay_an_internal_disk_s_journal(transport, replays):
+    box = SimBox(SimDisk("sda", tran=transport, file_system="ext4", uuid="0123abcd-0000"))
+    volumes = Volumes(Disks(box, Owner(997, 996)))
+    volumes.inspect(volumes.all()[0].id)
+    (mount,) = (words for words in box.ran if words[0] == "systemd-mount")
+    assert ("noload" not in " ".join(mount)) is replays

@@ -1,9 +1,11 @@
-"""Controls the host's clock, Wi-Fi and power, for owners who have no shell on it.
+"""Controls the host's clock, Wi-Fi, name and power, for owners who have no shell on it.
 
-    GET  /api/box          {"now", "synchronised", "wifi", "managed"}
+    GET  /api/box          {"now", "synchronised", "wifi", "managed", "hostname"}
     POST /api/box/clock    {"now"}                                set the clock to the browser's
     POST /api/box/wifi     {"network", "passphrase", "country"}   join a network
     POST /api/box/power    {"verb"}                               "restart_box" or "switch_off"
+    POST /api/box/name     {"name"}                               rename the host and restart it
+    GET  /api/box/report   a text file with the version, the disks and the newest log lines
 
 Times are seconds since the Unix epoch. `synchronised` is whether the clock is synchronized with a
 time source, or null if that is unknown. `managed` is whether the privileged service is available;
@@ -12,11 +14,14 @@ without it, only GET works.
 
 from __future__ import annotations
 
+import json
+import re
 from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.privileged.protocol import Refused
+from garage_lite import __version__
+from garage_lite.privileged.protocol import HOSTNAME, Refused
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.i18n import texts
@@ -35,6 +40,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
             "synchronised": clock.get("synchronised"),
             "wifi": bool(wifi.get("interface")),
             "managed": managed,
+            "hostname": "" if console.machine is None else console.machine.hostname,
         }
     )
 
@@ -70,6 +76,38 @@ async def power(ctx: RequestContext) -> web.StreamResponse:
     return as_json({})
 
 
+async def rename(ctx: RequestContext) -> web.StreamResponse:
+    typed = (await ctx.json()).get("name")
+    name = typed.strip().lower().removesuffix(".local") if isinstance(typed, str) else ""
+    if not re.fullmatch(HOSTNAME, name) or name.isdecimal() or name == "localhost":
+        raise AdminError("InvalidRequest", ctx.t("machine.bad_name"))
+    await _run_command(ctx, "set_hostname", name=name)
+    await _run_command(ctx, "restart_box")
+    return as_json({"name": name})
+
+
+async def report(ctx: RequestContext) -> web.StreamResponse:
+    """Return a support report. It also works while the node is not running."""
+    machine = ctx.console.machine
+    sections = {
+        "Version": f"Garage Lite {__version__}\n",
+        "Startup error": f"{machine.failure}\n" if machine is not None and machine.failure else "",
+    }
+    try:
+        disks = await _run_command(ctx, "list_disks")
+        sections["Disks"] = "".join(f"{json.dumps(disk)}\n" for disk in disks)
+    except AdminError as error:  # A faulty disk is when the log is needed most.
+        sections["Disks"] = f"{error.message}\n"
+    sections |= (await _run_command(ctx, "read_log"))["log"]
+    return web.Response(
+        text="\n".join(f"== {title} ==\n{text}" for title, text in sections.items() if text),
+        headers={
+            "Content-Disposition": 'attachment; filename="garage-lite-report.txt"',
+            "Cache-Control": "no-store",
+        },
+    )
+
+
 async def _run_command(ctx: RequestContext, command: str, **arguments: object) -> Any:
     """Send a command to the privileged service. Raises AdminError with a message in the user's
     language."""
@@ -89,4 +127,6 @@ ROUTES: Final = (
     Route("POST", "/api/box/clock", set_clock),
     Route("POST", "/api/box/wifi", join_wifi),
     Route("POST", "/api/box/power", power),
+    Route("POST", "/api/box/name", rename),
+    Route("GET", "/api/box/report", report),
 )

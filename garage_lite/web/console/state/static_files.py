@@ -43,6 +43,7 @@ DEFERRED_TEXTS: Final = (
     "exposure.",
     "key_import.",
     "lock.",
+    "machine.",
     "policy.",
     "presets.",
     "rewind.",

@@ -23,6 +23,8 @@ ERASE: Final = "erase-"
 """Prefix of the form field in which the user retypes a disk's name to confirm erasing it."""
 KEPT: Final = "kept"
 """Replaces the state "ours" in a restore, where the node on such a disk does not resume."""
+REUSED: Final = "reused"
+"""The state, and the suffix of the id, of the option that uses a Linux disk without erasing it."""
 HOLDS_BACKUP: Final = "holds_backup"
 """The code of the refusal to erase a disk with a backup, and the field that overrides it."""
 FOLDER: Final = "garage-lite"
@@ -43,14 +45,19 @@ async def list_disks(ctx: RequestContext) -> list[HostDisk]:
 def usable_disks(disks: Sequence[HostDisk]) -> list[HostDisk]:
     """Return the disks that can be used: Garage Lite's own first, then empty ones, with larger
     disks first."""
-    order = {"ours": 0, "empty": 1, KEPT: 2, "full": 3}
+    order = {"ours": 0, "empty": 1, KEPT: 2, REUSED: 3, "full": 4}
     free = [disk for disk in disks if disk.state in order]
+    free += [
+        disk._replace(id=f"{disk.id}:{REUSED}", state=REUSED, size=disk.reusable_bytes)
+        for disk in free
+        if disk.reusable_bytes
+    ]
     return sorted(free, key=lambda disk: (order[disk.state], disk.kind == "sd", -disk.size))
 
 
 async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, str]) -> str:
     """Mount the chosen disk and return its data directory. The disk is formatted unless it is
-    already a Garage Lite disk.
+    already a Garage Lite disk, or the choice is to keep its files.
 
     Raises Refused, in particular if the disk holds data and `fields` do not confirm its name, or
     if it holds a backup and they do not confirm that too.
@@ -58,10 +65,13 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     privileged, id = ctx.console.privileged, choice.removeprefix(CHOICE)
     if privileged is None:
         raise Refused("absent")
+    id, _, mode = id.partition(":")
     disk = next((each for each in await privileged.disks() if each.id == id), None)
     if disk is None:
         raise Refused("changed")
-    if disk.state == "ours":
+    if mode:
+        done = await privileged.call("reuse_disk", disk=id)
+    elif disk.state == "ours":
         done = await privileged.call("mount_disk", disk=id)
     else:
         typed = fields.get(f"{ERASE}{disk.name}", "").strip().lower()

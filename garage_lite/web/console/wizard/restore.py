@@ -94,7 +94,8 @@ async def start(
 
 async def _check_disk(ctx: RequestContext, backup: FoundBackup, choice: str) -> None:
     """Raise Refused before a whole disk is erased, if the restore could not use it."""
-    for disk in await disks.list_disks(ctx):
+    found = await disks.list_disks(ctx)
+    for disk in (*found, *disks.usable_disks(found)):
         if disks.CHOICE + disk.id != choice:
             continue
         if disk.name in await _backup_disks(ctx, backup):

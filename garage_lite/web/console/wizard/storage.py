@@ -194,7 +194,7 @@ def _location_rank(place: DataLocation) -> int:
 
 
 def _disk_rank(disk: HostDisk) -> int:
-    if disk.state in ("full", disks.KEPT) or disk.health == "failing":
+    if disk.state in ("full", disks.KEPT, disks.REUSED) or disk.health == "failing":
         return NO_PRESELECT_RANK
     return 0 if disk.state == "ours" else 6 if disk.kind == "sd" else 2
 
