@@ -506,9 +506,9 @@ def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:
 def foreign_metadata(directory: str, owner: bytes, node: bytes) -> DataDirError:
     """Return the error for the metadata of a cluster member beside another node's key."""
     return DataDirError(
-        f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there"
-        f" is that of {node.hex()[:16]}: put back the node_key that belongs to this"
-        " metadata. If it is lost, move metadata_dir away, keep it, and start with an empty one"
+        f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there is "
+        f"that of {node.hex()[:16]}: restore the node_key that belongs to this metadata. If it is "
+        "lost, move metadata_dir away, keep it, and start with an empty one"
     )
 
 

@@ -98,7 +98,7 @@ class BackupRestore:
             self.failure = RestoreFailure(str(error))
         except Exception as error:
             log.exception("The restore failed")
-            self.failure = RestoreFailure(f"An internal error: {error!r}")
+            self.failure = RestoreFailure(f"An internal error occurred: {error!r}")
         finally:
             self.progress = None
         if self.failure is not None:

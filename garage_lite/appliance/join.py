@@ -31,9 +31,9 @@ async def join_cluster(
     """
     if config.rpc_secret is not None:
         raise InClusterAlready(
-            "This node belongs to a cluster already: it has an rpc_secret. Use"
-            " `garage-lite node connect`, or take the rpc_secret out of its configuration (and"
-            f" {joined_path(config.metadata_dir)}) first."
+            "This node already belongs to a cluster, because it has an rpc_secret. Use "
+            "`garage-lite node connect`, or first remove the rpc_secret from its configuration "
+            f"(and {joined_path(config.metadata_dir)})."
         )
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
     enrolled = await redeem_invitation(invitation, key, entropy)

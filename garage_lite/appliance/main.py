@@ -191,7 +191,7 @@ async def _open_console(
         except CannotListen as error:
             if not number:
                 raise
-            log.warning("The console has one address less: %s", error.message)
+            log.warning("The console can't listen on one of its addresses: %s", error.message)
 
 
 class Appliance:
@@ -257,7 +257,7 @@ class Appliance:
                     if isinstance(error, GarageLiteError)
                     else str(error)
                 )
-                log.error("The node does not start: %s", self.failure)
+                log.error("The node failed to start: %s", self.failure)
             else:
                 self.failure = ""
 
@@ -389,8 +389,8 @@ class Appliance:
             return
         if self._files.exists(f"{config.metadata_dir}/metalog"):
             raise DataDirError(
-                f"{config.metadata_dir} holds the data of a node of another cluster. Take that disk"
-                " out, or set this box up in its own console."
+                f"{config.metadata_dir} holds the data of a node of another cluster. Remove that "
+                "disk, or set this box up in its own console."
             )
         await join_cluster(config, invitation, self._files, self._entropy)
 

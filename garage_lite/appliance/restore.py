@@ -50,8 +50,8 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResul
         )
     if config.rpc_secret is not None and config.rpc_secret.hex() != kit.rpc_secret:
         raise NodeIsThere(
-            "The configuration names another cluster by its rpc_secret: take that line out, or put"
-            " the kit's cluster there"
+            "The rpc_secret in the configuration belongs to another cluster: remove that line, or "
+            "replace it with the secret of the kit's cluster"
         )
     if kit.cluster_keys:
         add_to_key_file(files, config.cluster_key_paths[0], kit.cluster_keys)

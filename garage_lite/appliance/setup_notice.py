@@ -32,10 +32,12 @@ def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
     named = [f"[{host}]" if ":" in host else host for host in hosts[:HOSTS_MAX]]
     addresses = "".join(f"    http://{host}{shown}/\n" for host in named)
     return (
-        "Garage Lite is waiting for its owner.\n\n"
-        "  Open one of these addresses on a computer or telephone in the same network:\n"
-        f"{addresses}"
-        f"\n  Setup code: {code}\n\n"
+        "Garage Lite is ready to be set up.\n"
+        "\n"
+        "  Open one of these addresses on a computer or phone on the same network:\n"
+        f"{addresses}\n"
+        f"  Setup code: {code}\n"
+        "\n"
     )
 
 
@@ -59,7 +61,7 @@ async def publishing_setup_notice(
         if text == before:
             return text
         if text:
-            log.warning("This box is not claimed yet. Setup code: %s", code)
+            log.warning("This box is not set up yet. Setup code: %s", code)
         for path in paths:
             directory, _, name = path.rpartition("/")
             try:

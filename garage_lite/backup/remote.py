@@ -92,7 +92,7 @@ class SourceServer:
                 response = await _respond(session, call)
                 self._current(id)
                 return response
-        raise InvalidArgument("This is not a request of a backup.")
+        raise InvalidArgument("This is not a valid backup request.")
 
     def _current(self, id: bytes) -> _Session:
         if self._session is None or self._session.id != id or not self._session.is_open:
@@ -130,7 +130,7 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             return await source.damaged_objects()
         case ["succeeded", [int(), str(), int(), int()] as backup]:
             return await source.succeeded(GoodBackup(*backup))
-    raise InvalidArgument("This is not a request of a backup.")
+    raise InvalidArgument("This is not a valid backup request.")
 
 
 def _streamed(stored: StoredBlock) -> RpcReply:

@@ -43,11 +43,11 @@ class GarageLiteError(Exception):
 
 
 class CallerError(GarageLiteError):
-    """The request can't be granted as it stands; nothing changed."""
+    """The request was rejected, and nothing was changed."""
 
 
 class NodeError(GarageLiteError):
-    """The node could not do what it should."""
+    """The node could not complete the request."""
 
 
 class InvariantBroken(AssertionError):
@@ -58,7 +58,7 @@ class InvariantBroken(AssertionError):
 
 
 class NotFound(CallerError):
-    """What was asked for does not exist."""
+    """The requested resource does not exist."""
 
 
 class NoSuchBucket(NotFound):
@@ -97,7 +97,7 @@ class NoSuchAdminToken(NotFound):
 
 
 class Forbidden(CallerError):
-    """The caller is known but may not do this."""
+    """You do not have permission to do this."""
 
 
 class AccessDenied(Forbidden):
@@ -117,7 +117,7 @@ class QuotaExceeded(Forbidden):
 
 
 class Conflict(CallerError):
-    """The request conflicts with the present state."""
+    """The request conflicts with the current state."""
 
 
 class BucketAlreadyExists(Conflict):
@@ -133,15 +133,15 @@ class BucketNotEmpty(Conflict):
 
 
 class UploadsInProgress(BucketNotEmpty):
-    """The bucket holds nothing but multipart uploads in progress."""
+    """The bucket still has multipart uploads in progress."""
 
 
 class AliasTaken(Conflict):
-    """That name already points to something else."""
+    """That name is already in use."""
 
 
 class KeyAlreadyExists(Conflict):
-    """An access key of this id exists or has existed; its id can't be used again."""
+    """An access key with this id exists or was deleted. Its id can't be reused."""
 
 
 class OperationAborted(Conflict):
@@ -149,15 +149,15 @@ class OperationAborted(Conflict):
 
 
 class Fenced(Conflict):
-    """That data or upload is being given up."""
+    """That data or upload is being discarded."""
 
 
 class GivenUp(Fenced):
-    """That data or upload was given up."""
+    """That data or upload was discarded."""
 
 
 class VersioningChanged(Conflict):
-    """The bucket's versioning was changed meanwhile. Try again."""
+    """The bucket's versioning changed during the request. Try again."""
 
 
 class InvalidBucketState(Conflict):
@@ -173,7 +173,7 @@ class PreconditionFailed(CallerError):
 
 
 class BadRequest(CallerError):
-    """The request is malformed or asks for something impossible."""
+    """The request is not valid."""
 
 
 class InvalidArgument(BadRequest):
@@ -217,7 +217,7 @@ class KeyTooLong(BadRequest):
 
 
 class InvalidToken(BadRequest):
-    """That is no causality token."""
+    """The causality token is not valid."""
 
 
 class InvalidTag(BadRequest):
@@ -225,7 +225,7 @@ class InvalidTag(BadRequest):
 
 
 class MalformedPolicy(BadRequest):
-    """The bucket policy is invalid, or says something that would not be enforced."""
+    """The bucket policy is invalid or uses an unsupported feature."""
 
 
 class AclConflict(BadRequest):
@@ -233,7 +233,7 @@ class AclConflict(BadRequest):
 
 
 class NotAllowedHere(BadRequest):
-    """That is not possible in the present state of the resource."""
+    """That is not possible in the current state of the resource."""
 
 
 class NotImplementedHere(BadRequest):
@@ -249,11 +249,11 @@ class InvalidSetting(BadRequest):
 
 
 class UpdateRefused(BadRequest):
-    """This update of the program can't be taken."""
+    """This update can't be installed."""
 
 
 class BadContent(CallerError):
-    """The bytes received are not the bytes announced; nothing was stored."""
+    """The received data does not match its declared size or checksum. Nothing was stored."""
 
 
 class BadDigest(BadContent):
@@ -261,38 +261,38 @@ class BadDigest(BadContent):
 
 
 class IncompleteBody(BadContent):
-    """The body ended before the announced number of bytes."""
+    """The request body is shorter than its declared length."""
 
 
 class BodyTooLarge(BadContent):
-    """The body is longer than announced or allowed."""
+    """The request body is longer than declared or allowed."""
 
 
 # --- server errors
 
 
 class Unavailable(NodeError):
-    """The service cannot answer now. Try again."""
+    """The service is temporarily unavailable. Try again."""
 
 
 class QuorumNotReached(Unavailable):
-    """Not enough nodes answered."""
+    """Not enough nodes responded."""
 
 
 class Undecided(Unavailable):
-    """Whether a write of this has taken effect is not decided yet. Try again."""
+    """The outcome of an earlier write is not known yet. Try again."""
 
 
 class BucketClosing(Unavailable):
-    """The bucket is being deleted, if it is empty. Try again."""
+    """The bucket is being deleted if it is empty. Try again."""
 
 
 class StaleLayout(Unavailable):
-    """The cluster layout has moved on: pull it, then ask again."""
+    """The cluster layout has changed. Try again."""
 
 
 class Recovering(Unavailable):
-    """This node gets back rows that it lost, and can't tell what they are yet."""
+    """This node is still recovering lost metadata from its peers."""
 
 
 class DiskFull(Unavailable):
@@ -304,11 +304,11 @@ class NodeStopping(Unavailable):
 
 
 class ClockInsane(Unavailable):
-    """This node's clock can't be trusted yet; writes wait."""
+    """This node's clock can't be trusted yet, so writes are paused."""
 
 
 class TooBusy(Unavailable):
-    """Too many ask for the same at once. Try again."""
+    """There are too many concurrent requests. Try again."""
 
 
 class ClusterKeyUnavailable(Unavailable):
@@ -316,20 +316,20 @@ class ClusterKeyUnavailable(Unavailable):
 
 
 class RunsTwice(Unavailable):
-    """Another process runs with this node's identity, and the cluster has refused this one: it
-    answers nothing until the other is gone, or until it has a node_key of its own."""
+    """Another process is running with this node's identity, so the cluster has rejected this one.
+    Stop the other process, or give this one its own node_key."""
 
 
 class LayoutFork(NodeError):
-    """Another node follows another layout of the same number; the two can't be joined."""
+    """Another node has a conflicting layout with the same version number."""
 
 
 class StorageFailed(NodeError):
-    """A disk operation failed; the node set the file aside."""
+    """A disk operation failed."""
 
 
 class DamagedRow(StorageFailed):
-    """A damaged metadata block may hold this row; its value is unknown."""
+    """This row can't be read because a metadata block is damaged."""
 
 
 class BlockMissing(StorageFailed):
@@ -337,19 +337,19 @@ class BlockMissing(StorageFailed):
 
 
 class BlockCorrupt(StorageFailed):
-    """A data block does not match its name; it was set aside."""
+    """A data block does not match its hash and was quarantined."""
 
 
 class StartupError(NodeError):
-    """The node refuses to start; the message says why and what to do."""
+    """The node can't start."""
 
 
 class CannotListen(StartupError):
-    """An address is taken, or not this machine's."""
+    """The address is already in use or does not belong to this machine."""
 
 
 class ConfigError(StartupError):
-    """The configuration is wrong."""
+    """The configuration is not valid."""
 
 
 class DataDirError(StartupError):

@@ -42,7 +42,7 @@ class ThreadPool(Executor):
         cancelled before it starts is skipped.
         """
         if self._closed:
-            raise RuntimeError("these threads take no more work")
+            raise RuntimeError("the thread pool is shut down")
         loop = asyncio.get_running_loop()
         if not self._threads:
             self._start(_Results(loop))

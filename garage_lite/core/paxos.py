@@ -440,7 +440,9 @@ def decide_steps(
                     continue
             else:
                 if proposed is not None and known.dropped_clock >= proposed.clock:
-                    raise Unavailable("It is unknown whether this took effect. Look, then retry.")
+                    raise Unavailable(
+                        "It is unknown whether this took effect. Check the result before you retry."
+                    )
                 verdict = change(known, ballot)
                 if verdict.chosen or (verdict.proposal == NOTHING and proposed is None):
                     return verdict.result

@@ -46,7 +46,7 @@ async def ensure_defaults(
     try:
         await create()
     except Unavailable as error:
-        log.warning("The default access key and bucket are made later: %s", error)
+        log.warning("The default access key and bucket will be created later: %s", error)
     else:
         yield
         return
@@ -62,10 +62,10 @@ async def _retry(create: Callable[[], Awaitable[None]]) -> None:
         except Unavailable as error:
             log.debug("The default access key and bucket are made later: %s", error)
         except GarageLiteError as error:
-            log.error("The default access key and bucket can't be made: %s", error)
+            log.error("The default access key and bucket can't be created: %s", error)
             return
         else:
-            log.info("The default access key and bucket are made.")
+            log.info("The default access key and bucket were created.")
             return
 
 

@@ -110,8 +110,8 @@ def startup_error_message(error: GarageLiteError) -> str:
     """Return the message for a startup error, with repair advice if the metadata is damaged."""
     if isinstance(error, StorageFailed):
         return (
-            f"{error.message.rstrip('.')}. `garage-lite doctor` tells what is damaged,"
-            " `garage-lite doctor --repair` mends what can be mended"
+            f"{error.message.rstrip('.')}. Run `garage-lite doctor` to see what is damaged, and "
+            "`garage-lite doctor --repair` to repair it where possible"
         )
     return error.message
 
@@ -173,7 +173,7 @@ class ShutdownEvent(asyncio.Event):
         """Exit after the shutdown deadline. Nothing is lost, because acknowledged writes are
         already durable."""
         try:
-            log.warning("The node did not stop in time: the process ends without it")
+            log.warning("The node did not stop in time, so the process is exiting anyway")
         finally:
             exit_now(self.status)
 

@@ -122,7 +122,7 @@ class SpanExporter:
         except (aiohttp.ClientError, TimeoutError) as error:
             self.dropped.add(("unsent",), len(spans))
             if self._reachable:
-                log.warning("the collector of traces at %s can't be reached: %s", self._url, error)
+                log.warning("the trace collector at %s can't be reached: %s", self._url, error)
             self._reachable = False
         else:
             self._reachable = True
@@ -136,8 +136,8 @@ async def tracing(
     url = None if sink is None else http_url(sink)
     if sink is not None and url is None:
         log.warning(
-            "admin.trace_sink = %s asks for OTLP over gRPC, which this server does not speak: no"
-            " traces are sent. Give the collector's address for HTTP, usually port 4318.",
+            "admin.trace_sink = %s asks for OTLP over gRPC, which this server does not support, "
+            "so no traces are sent. Give the collector's address for HTTP, usually port 4318.",
             sink,
         )
     if url is None:

@@ -133,8 +133,8 @@ class UpdateDownload:
         free, needed = files.free_bytes(self._directory), product.size + SPARE_BYTES
         if free < needed:
             raise UpdateRefused(
-                f"The update needs {-(-needed // MIB)} MiB in {self._directory}, where"
-                f" {free // MIB} MiB are free"
+                f"The update needs {-(-needed // MIB)} MiB in {self._directory}, but only "
+                f"{free // MIB} MiB is free"
             )
         if files.exists(self._part):  # left by a power failure during an earlier download
             files.remove(self._part)
@@ -145,7 +145,7 @@ class UpdateDownload:
     def write(self, data: bytes) -> None:
         """Append data to the file. Raises UpdateRefused or OSError."""
         if self._written + len(data) > self._product.size:
-            raise UpdateRefused(f"{self._product.name} is longer than the signed one")
+            raise UpdateRefused(f"{self._product.name} is larger than its signed size")
         try:
             self._file.write_at(self._written, [data])
         except OSError as error:
@@ -163,11 +163,13 @@ class UpdateDownload:
         product, files = self._product, self._files
         if self._written < product.size:
             raise UpdateRefused(
-                f"{product.name} is cut short: {self._written:,} of {product.size:,} bytes came."
-                " Download it again"
+                f"{product.name} is incomplete: {self._written:,} of {product.size:,} bytes were "
+                "received. Download it again"
             )
         if self._hash.hexdigest() != product.sha256:
-            raise UpdateRefused(f"{product.name} is not the signed one: it was changed or damaged")
+            raise UpdateRefused(
+                f"{product.name} does not match its signature: it was modified or damaged"
+            )
         self._make_executable(self._part)
         self._file.sync()
         files.rename(self._part, self._target)

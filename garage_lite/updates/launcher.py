@@ -50,7 +50,9 @@ def launch_new_version(arguments: Sequence[str], environ: Mapping[str, str]) -> 
     try:
         return _follow_record(installation, installation.record(), arguments, environ)
     except OSError as error:
-        _report(f"the update in {installation.directory} can't go on: {error}; {__version__} runs")
+        _report(
+            f"the update in {installation.directory} can't continue: {error}; running {__version__}"
+        )
         return None
 
 
@@ -71,7 +73,7 @@ def _follow_record(
         installation.clear()
         return None
     if step is StartupAction.GIVE_UP:
-        installation.write_record(record.failed("its trial was interrupted again and again"))
+        installation.write_record(record.failed("its trial was interrupted repeatedly"))
         return None
     if step is StartupAction.TRY:
         record = record.tried()
@@ -84,7 +86,7 @@ def _follow_record(
         return trial.wait()
     if failure:
         trial.terminate()
-        _report(f"version {record.version} does not run: {failure}; {__version__} runs again")
+        _report(f"version {record.version} failed to run: {failure}; rolled back to {__version__}")
         installation.write_record(record.failed(failure))
         return None
     _promote(
@@ -161,14 +163,14 @@ class _Trial:
         healthy."""
         message = self._read_status(HEALTHY_SECONDS_MAX)
         if message is None:
-            return f"it did not open its doors within {HEALTHY_SECONDS_MAX:.0f} s"
+            return f"it did not start listening within {HEALTHY_SECONDS_MAX:.0f} s"
         if message != HEALTHY:
-            return message.decode("utf-8", "replace").strip() or "it ended at its start"
+            return message.decode("utf-8", "replace").strip() or "it exited during startup"
         self._is_serving = True
         if self._reload_requested:
             os.kill(self._process, signal.SIGHUP)
         if self._read_status(STEADY_SECONDS) is not None:
-            return "it ended soon after its start"
+            return "it exited soon after startup"
         return ""
 
     def _read_status(self, seconds: float) -> bytes | None:

@@ -97,7 +97,7 @@ def version_key(version: str) -> tuple[list[int], int, int]:
     """
     match = _VERSION.fullmatch(version)
     if match is None:
-        raise UpdateRefused(f"{version!r} is no version")
+        raise UpdateRefused(f"{version!r} is not a valid version")
     numbers = [int(number) for number in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()
@@ -126,19 +126,19 @@ def read_header(beginning: bytes, public_key: str) -> UpdateHeader:
     verifies it."""
     if not public_key:
         raise UpdateRefused(
-            "This build of Garage Lite takes no updates: it was built without a key to check"
-            " them by. Install the new version by hand"
+            "This build of Garage Lite can't install updates, because it has no key to verify "
+            "them. Install the new version manually"
         )
     lines = beginning[:HEADER_BYTES_MAX].split(b"\n", _HEADER_LINES)
     if not beginning.startswith(MAGIC) or len(lines) <= _HEADER_LINES:
-        raise UpdateRefused("That is no update of Garage Lite, or only the beginning of one")
+        raise UpdateRefused("This file is not a Garage Lite update, or is incomplete")
     _, signature, text, carried, _ = lines
     try:
         VerifyKey(bytes.fromhex(public_key)).verify(MAGIC + text, bytes.fromhex(signature.decode()))
     except (BadSignatureError, ValueError) as error:
         raise UpdateRefused(
-            "The update's signature is wrong: it was changed, or is not from those who made"
-            " this program"
+            "The update's signature is not valid: the file was modified, or is not from the "
+            "publisher of this program"
         ) from error
     length = sum(len(line) + 1 for line in lines[:_HEADER_LINES])
     return UpdateHeader(_manifest(text), carried.decode("utf-8", "replace"), length)
@@ -152,7 +152,9 @@ def _manifest(text: bytes) -> ReleaseManifest:
         products = tuple(Artifact(**each) for each in found.pop("products"))
         manifest = ReleaseManifest(products=products, **found)
     except (ValueError, TypeError, KeyError) as error:
-        raise UpdateRefused("The update is made for a newer version: update in steps") from error
+        raise UpdateRefused(
+            "The update requires a newer version: install an intermediate version first"
+        ) from error
     version_key(manifest.version)
     return manifest
 
@@ -182,11 +184,13 @@ def select_artifact(
     if carried is not None and carried.arch != installed.arch:
         raise UpdateRefused(f"This update is for {carried.arch}; this node needs {installed.arch}")
     if carried is not None and carried.form != installed.form:
-        raise UpdateRefused(f"{carried.name} is of another form than the program installed here")
+        raise UpdateRefused(
+            f"{carried.name} is a different package type from the installed program"
+        )
     for product in of_this_form:
         if product.arch == installed.arch and head.embedded_name in ("", product.name):
             return product
-    there = ", ".join(sorted(each.arch for each in of_this_form)) or "nothing of this form"
+    there = ", ".join(sorted(each.arch for each in of_this_form)) or "no file of this package type"
     raise UpdateRefused(f"This update has no file for {installed.arch}: it has {there}")
 
 
@@ -212,6 +216,6 @@ def _check_versions(
         )
     if manifest.reads > installed.format or ours < version_key(manifest.since) and theirs > ours:
         raise UpdateRefused(
-            f"Version {manifest.version} takes over from version {manifest.since} or newer;"
-            f" this is {installed.version}: update in steps"
+            f"Version {manifest.version} requires version {manifest.since} or newer, but this is "
+            f"{installed.version}: install an intermediate version first"
         )

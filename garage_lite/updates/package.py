@@ -87,5 +87,5 @@ def _open_regular_file(path: str) -> IO[bytes]:
         raise UpdateRefused(f"No update is offered: {path}: {error.strerror}") from error
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
-        raise UpdateRefused(f"{path} is no plain file")
+        raise UpdateRefused(f"{path} is not a regular file")
     return os.fdopen(descriptor, "rb")

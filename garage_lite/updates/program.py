@@ -185,8 +185,8 @@ def find_node_process(program: str) -> NodeProcess | None:
     first = [node for process, node in found.items() if parents[process] not in found]
     if len(first) > 1:
         raise UpdateRefused(
-            f"{len(first)} nodes run from {program}, and one would be updated unseen: give each"
-            " its own copy of the program"
+            f"{len(first)} nodes run from {program}, and all of them would be updated: give each "
+            "its own copy of the program"
         )
     files = {node.file for node in found.values()} - {program}
     return first[0]._replace(file=files.pop() if files else program) if first else None

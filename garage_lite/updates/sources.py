@@ -32,7 +32,7 @@ class UpdateSource:
     def __init__(self, name: str) -> None:
         """Raise UpdateRefused for a URL that is not HTTPS."""
         if "://" in name and not name.startswith(_SECURE):
-            raise UpdateRefused("An update comes from a file, a folder or an https address")
+            raise UpdateRefused("The update source must be a file, a folder or an https URL")
         is_directory = name.endswith("/") if "://" in name else os.path.isdir(name)
         self._name = f"{name.rstrip('/')}/{MANIFEST_NAME}" if is_directory else name
 
@@ -77,7 +77,7 @@ def _copy(stream: IO[bytes], download: UpdateDownload) -> None:
         while data := stream.read(READ_BYTES):
             download.write(data)
     except HTTPException as error:
-        raise UpdateRefused(f"The download broke off: {error}") from error
+        raise UpdateRefused(f"The download was interrupted: {error}") from error
 
 
 @contextlib.contextmanager
@@ -90,7 +90,9 @@ def _opened(name: str) -> Iterator[IO[bytes]]:
             else:
                 stream = stack.enter_context(open(name, "rb"))
         except HTTPError as error:
-            raise UpdateRefused(f"{name} was answered {error.code} {error.reason}") from error
+            raise UpdateRefused(
+                f"The server responded to the request for {name} with {error.code} {error.reason}"
+            ) from error
         except (OSError, HTTPException) as error:
             reason = getattr(error, "strerror", None) or error
             raise UpdateRefused(f"{name} can't be read: {reason}") from error

@@ -583,7 +583,7 @@ async def test_the_metadata_of_a_cluster_member_is_refused_under_a_new_key():
         await node.node.layout.stage({b"o" * 32: NodeRole("far", 1 << 30, ())})
         await node.node.layout.apply(2)
     host.files.remove("/node/meta/node_key")
-    with pytest.raises(DataDirError, match="put back the node_key"):
+    with pytest.raises(DataDirError, match="restore the node_key"):
         await host.objects()
     assert ("node key", "damage") in doctor(host).counts
 

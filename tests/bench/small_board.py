@@ -100,7 +100,7 @@ def run(directory: Path, gigabytes: float) -> None:
         node.start()
         with told("rebalance to a second disk", node):
             node.cli("repair", "--yes", "rebalance")
-            print(await_log(node, r"rebalance ended.*"))
+            print(await_log(node, r"rebalance finished.*"))
         node.stop()
     finally:
         node.kill()

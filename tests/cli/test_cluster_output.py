@@ -236,8 +236,8 @@ def test_layout_apply_config_revert(node: FakeNode, cli: Cli) -> None:
     ("error", "line"),
     [
         (
-            PeerFailed("InvalidRequest", "Layout version 2 was applied from another node", 400),
-            "InvalidRequest (400): Layout version 2 was applied from another node",
+            PeerFailed("InvalidRequest", "Layout version 2 was applied on another node", 400),
+            "InvalidRequest (400): Layout version 2 was applied on another node",
         ),
         (
             PeerFailed("ServiceUnavailable", "only 1 can be reached", 503),

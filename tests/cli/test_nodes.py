@@ -99,9 +99,9 @@ def config(tmp_path: Path, secret: str = "") -> str:
 def test_join_says_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     nowhere = Invitation(NodeId(b"n" * 32), b"s" * 16, (TcpAddress("127.0.0.1", 1),), 0)
     for text, secret, message in (
-        ("GL1", "", "typing error"),
-        ("hello", "", "no join string"),
-        (encode(nowhere), f'rpc_secret = "{"5e" * 32}"', "belongs to a cluster already"),
+        ("GL1", "", "has a typo"),
+        ("hello", "", "not a join string"),
+        (encode(nowhere), f'rpc_secret = "{"5e" * 32}"', "already belongs to a cluster"),
         (encode(nowhere), "", "can't be reached: can't reach the node at 127.0.0.1:1"),
     ):
         assert main(["-c", config(tmp_path, secret), "node", "join", text]) == 1

@@ -94,14 +94,14 @@ def test_no_node_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> No
     host = f"{KEY.node.hex()}@127.0.0.1:1"
     said = error(capsys, "-h", host, "-s", SECRET, "status")
     assert "can't reach the node at 127.0.0.1:1: connection refused (is it running?)" in said
-    assert "--rpc-host: 'x' is no peer" in error(capsys, "-h", "x", "-s", SECRET, "status")
+    assert "--rpc-host: 'x' is not a valid peer" in error(capsys, "-h", "x", "-s", SECRET, "status")
     assert "64 hexadecimal digits" in error(capsys, "-h", host, "-s", "12", "status")
     assert "No such file" in error(capsys, "-c", str(tmp_path / "none"), "status")
 
 
 def test_wrong_secret(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
     said = error(capsys, "-h", str(node.peer), "-s", "00" * 32, "status")
-    assert "its rpc_secret is another one, or it is not the node" in said
+    assert "its rpc_secret is different, or it is not the node" in said
 
 
 def test_node_id(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -49,7 +49,7 @@ def test_no_node_on_the_metadata_of_another(tmp_path: Path) -> None:
     assert done.returncode == 1
     last = done.stderr.splitlines()[-1]
     assert last.startswith(f"Error: {here} holds the metadata of node ")
-    assert "put back the node_key" in last
+    assert "restore the node_key" in last
 
 
 def test_no_node_without_libsodium(monkeypatch: pytest.MonkeyPatch) -> None:

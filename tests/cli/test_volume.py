@@ -20,7 +20,11 @@ ROOT = {"MINIO_ROOT_USER": "admin", "MINIO_ROOT_PASSWORD": "password"}
 @pytest.mark.parametrize(
     ("line", "variables", "message"),
     [
-        ("server {} --console-address 9001", {}, "--console-address: '9001' is no address"),
+        (
+            "server {} --console-address 9001",
+            {},
+            "--console-address: '9001' is not a valid address",
+        ),
         ("server {} {}/other", {}, "A node has one volume"),
         ("server {}/disk{{1...4}}", {}, "A node has one volume"),
         ("server --address :9000", {}, "need a volume"),

@@ -13,7 +13,7 @@ from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
 from tests.sigv4 import Reply
 
 SERVED = [200, 200, 200, 200, 204]
-TOLD = "Two nodes have the one identity"
+TOLD = "Two nodes have the same identity"
 REQUESTS = (
     ("GET", "key", ""),
     ("HEAD", "key", ""),
@@ -57,7 +57,7 @@ def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int
         cluster.until(lambda: TOLD in twin.log.read_text(), 60)
         replies = asked(whole, twin)
         assert statuses(replies) == [503] * len(REQUESTS)
-        assert b"the cluster has refused this one" in replies[0].body
+        assert b"the cluster has rejected this one" in replies[0].body
         assert TOLD in twin.cli("status")
         assert TOLD in copied.cli("status"), "both are told"
         assert statuses(asked(whole, copied)) == SERVED
@@ -68,7 +68,7 @@ def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int
         # Remove the node as if it had been stolen. No other machine can use its key afterwards.
         there[1].cli("node", "remove", "--yes", twin.cli("node", "id", "-q").split("@")[0])
         for _ in range(2):
-            cluster.until(lambda: "stays shut out" in twin.log_tail(), 60)
+            cluster.until(lambda: "is not allowed to reconnect" in twin.log_tail(), 60)
             for node in there[1:]:
                 assert json.loads(node.cli("json-api", "GetClusterHealth"))["connectedNodes"] == 2
             twin.stop()

@@ -73,7 +73,9 @@ def resolve_late_write(prefix, late, new_id, companion_rows=()):
         if cas.name_of(row) in known.notes or any(each.order_final for each in mine):
             return PaxosResult(stands)
         if known.dropped_clock and known.dropped_clock > late.timestamp.clock - MAX_LEAD_US:
-            raise Unavailable("It is unknown whether this took effect. Look, then retry.")
+            raise Unavailable(
+                "It is unknown whether this took effect. Check the result before you retry."
+            )
         if mine and live_versions(versions)[:1] == mine:
             settles = Proposal(b"", (), (cas.name_of(row),))
             return PaxosResult(stands, settles, ((row, stands.encode()),))

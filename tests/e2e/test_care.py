@@ -143,7 +143,7 @@ def test_who_is_off_is_told_also_when_too_few_are_on(
 ) -> None:
     page, seen = watched
     seen.tolerated = ["503 (Service"]
-    few = {"code": "ServiceUnavailable", "message": "1 of the 2 nodes needed answered"}
+    few = {"code": "ServiceUnavailable", "message": "1 of the 2 required nodes responded"}
     page.route("**/v2/GetClusterStatistics", lambda route: route.fulfill(status=503, json=few))
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("Some files can’t be read or written right now")).to_be_visible()

@@ -55,7 +55,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         invitation = first.cli("node", "invite", "-q").strip()
         page.get_by_label("Invitation", exact=True).fill(invitation[:-2] + "00")
         page.get_by_role("button", name="Next").click()
-        expect(page.get_by_role("alert")).to_contain_text("typing error")
+        expect(page.get_by_role("alert")).to_contain_text("has a typo")
         picture(page, "join-wrong")
         page.get_by_label("Invitation", exact=True).fill(invitation)
         page.get_by_role("button", name="Next").click()

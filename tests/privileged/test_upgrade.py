@@ -79,7 +79,7 @@ def test_why_it_failed_is_told(scene: Scene) -> None:
 
 def test_a_program_or_an_old_version_is_refused(scene: Scene) -> None:
     offer(scene.node, name="program")
-    assert "another form" in scene.refusal()
+    assert "different package type" in scene.refusal()
     offer(scene.node, version="0.0.9")
     assert "older than the installed" in scene.refusal()
 
@@ -110,11 +110,11 @@ def piped(node: Path) -> None:
 @pytest.mark.parametrize(
     ("spoil", "told"),
     [
-        (damaged, "is not the signed one"),
-        (endless, "is longer than the signed one"),
-        (unsigned, "signature is wrong"),
+        (damaged, "does not match its signature"),
+        (endless, "is larger than its signed size"),
+        (unsigned, "signature is not valid"),
         (linked, "Too many levels of symbolic links"),
-        (piped, "is no plain file"),
+        (piped, "is not a regular file"),
     ],
 )
 @pytest.mark.timeout(10)

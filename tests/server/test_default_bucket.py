@@ -50,8 +50,8 @@ def test_a_node_waits_for_its_peers_and_serves_meanwhile(caplog: pytest.LogCaptu
     run(main(), 3)
     said = [record.message for record in caplog.records if "default access key" in record.message]
     assert len(said) == 2
-    assert "made later" in said[0]
-    assert said[1] == "The default access key and bucket are made."
+    assert "created later" in said[0]
+    assert said[1] == "The default access key and bucket were created."
 
 
 def test_what_is_there_is_left_as_it_is() -> None:

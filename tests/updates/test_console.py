@@ -62,10 +62,10 @@ def test_it_takes_a_signed_file_and_the_password(box: Box, tmp_path: Path) -> No
     }
     good = make_update(make_program(tmp_path / "new", NEW), NEW).read_bytes()
     for bad, told in (
-        (good[:-1], "is cut short"),
-        (good[:-1] + b"#", "is not the signed one"),
-        (good.replace(b"2026", b"2027"), "signature is wrong"),
-        (b"", "no update of Garage Lite"),
+        (good[:-1], "is incomplete"),
+        (good[:-1] + b"#", "does not match its signature"),
+        (good.replace(b"2026", b"2027"), "signature is not valid"),
+        (b"", "not a Garage Lite update"),
     ):
         answer = client.call("PUT", "/api/update", bad)
         assert answer.status == 400 and told in answer.json["message"], answer

@@ -117,9 +117,9 @@ def test_the_old_version_is_kept_and_nothing_else() -> None:
 @pytest.mark.parametrize(
     ("data", "told"),
     [
-        (NEW[:-1], "is cut short"),
-        (NEW + b"!", "is longer"),
-        (NEW[:-1] + b"?", "is not the signed one"),
+        (NEW[:-1], "is incomplete"),
+        (NEW + b"!", "is larger"),
+        (NEW[:-1] + b"?", "does not match its signature"),
     ],
 )
 def test_wrong_bytes_leave_nothing_behind(data: bytes, told: str) -> None:
@@ -131,7 +131,7 @@ def test_wrong_bytes_leave_nothing_behind(data: bytes, told: str) -> None:
 
 def test_a_full_disk_is_told_before_and_during() -> None:
     files = box(capacity=len(OLD) + MIB)
-    with pytest.raises(UpdateRefused, match="needs 17 MiB in /bin, where 1 MiB are free"):
+    with pytest.raises(UpdateRefused, match="needs 17 MiB in /bin, but only 1 MiB is free"):
         take(Installation(files, PATH))
     files = box(capacity=len(OLD) + len(NEW) + SPARE_BYTES)
     files.fail_nth(1, errno.ENOSPC, only="write")  # another process used up the space first

@@ -52,9 +52,9 @@ def test_a_signed_head_comes_back_and_no_changed_one_does() -> None:
 
 
 def test_only_the_built_in_key_counts() -> None:
-    with pytest.raises(UpdateRefused, match="signature is wrong"):
+    with pytest.raises(UpdateRefused, match="signature is not valid"):
         read_header(signed_header(MANIFEST, SigningKey(b"x" * 32)), PUBLIC)
-    with pytest.raises(UpdateRefused, match="built without a key"):
+    with pytest.raises(UpdateRefused, match="has no key to verify"):
         read_header(signed_header(MANIFEST, KEY), "")
 
 
@@ -97,13 +97,13 @@ def test_the_file_for_this_machine_is_chosen() -> None:
     ("manifest", "carried", "installed", "told"),
     [
         (MANIFEST, ARM64.name, HERE, "is for arm64; this node needs amd64"),
-        (MANIFEST, DEB.name, HERE, "is of another form"),
+        (MANIFEST, DEB.name, HERE, "is a different package type"),
         (MANIFEST, "", replace(HERE, arch="armhf"), "no file for armhf: it has amd64, arm64"),
         (MANIFEST, "", replace(HERE, version="0.2.0"), "is installed already"),
         (MANIFEST, "", replace(HERE, version="0.3.0"), "is older than the installed 0.3.0"),
         (replace(MANIFEST, format=2), "", HERE, "there is no way back"),
-        (replace(MANIFEST, format=3, reads=2), "", HERE, "update in steps"),
-        (replace(MANIFEST, since="0.1.5"), "", HERE, "update in steps"),
+        (replace(MANIFEST, format=3, reads=2), "", HERE, "an intermediate version first"),
+        (replace(MANIFEST, since="0.1.5"), "", HERE, "an intermediate version first"),
     ],
 )
 def test_what_does_not_fit_is_refused(

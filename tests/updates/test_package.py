@@ -76,7 +76,7 @@ def test_the_system_installs_it(client: Client, machine: SimBox, tmp_path: Path)
     assert (told["form"], told["takesUpdates"], told["goesBack"]) == ("folder", True, False)
     program = make_update(make_program(tmp_path / "new", NEW), NEW).read_bytes()
     answer = client.call("PUT", "/api/update", program)
-    assert answer.status == 400 and "another form" in answer.json["message"]
+    assert answer.status == 400 and "different package type" in answer.json["message"]
 
     machine.failing = {"apt-get"}
     told = install(client, tmp_path)

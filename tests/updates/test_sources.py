@@ -74,7 +74,7 @@ def test_a_folder_and_an_address_give_the_program(release: Path, address: str) -
 
 def test_what_is_not_there_is_named(release: Path, address: str) -> None:
     (release / PRODUCT.name).unlink()
-    with pytest.raises(UpdateRefused, match=f"{PRODUCT.name} was answered 404"):
+    with pytest.raises(UpdateRefused, match=f"{PRODUCT.name} with 404"):
         taken(address)
     with pytest.raises(UpdateRefused, match=f"{PRODUCT.name} can't be read: No such file"):
         taken(str(release))

@@ -90,7 +90,7 @@ def test_the_old_version_comes_back_where_the_new_one_ends(
     node: ProgramNode, release: Path
 ) -> None:
     said = node.update(str(release / "broken.update"))
-    assert said.status == 1 and "version 0.2.0 does not run: it ended at its start" in said.text
+    assert said.status == 1 and "version 0.2.0 does not run: it exited during startup" in said.text
     assert node.running_version() == node.version() == OLD
     node.stop()
 
@@ -146,18 +146,18 @@ def test_what_is_not_right_changes_nothing(
         good.replace(NEW.encode(), b"0.9.9"),
     )
     for content, told in (
-        (cut, "is cut short"),
-        (tampered, "is not the signed one"),
-        (forged, "signature is wrong"),
-        (b"\x7fELF" + bytes(1000), "no update of Garage Lite"),
-        (good[:100], "only the beginning of one"),
+        (cut, "is incomplete"),
+        (tampered, "does not match its signature"),
+        (forged, "signature is not valid"),
+        (b"\x7fELF" + bytes(1000), "not a Garage Lite update"),
+        (good[:100], "or is incomplete"),
     ):
         update.write_bytes(content)
         said = node.update(str(update))
         assert said.status == 1 and told in said.text, said
     older = make_update(release / "old", "0.0.9")
     assert "0.0.9 is older than the installed 0.1.0" in node.update(str(older)).text
-    assert "An update comes from" in node.update("http://example.org/").text
+    assert "The update source must be" in node.update("http://example.org/").text
     assert not beside(node)
     assert node.running_version() == node.version() == OLD
     node.stop()

@@ -142,7 +142,7 @@ def content(
     """Return the verified, uncompressed content of a block file. Raises BlockCorrupt."""
     plain = _decompress(stored, decompressor) if name.compressed else stored
     if blake3(plain).digest() != name.block:
-        raise BlockCorrupt(f"block {name.block.hex()} does not match its name")
+        raise BlockCorrupt(f"block {name.block.hex()} does not match its hash")
     return plain
 
 

@@ -137,8 +137,8 @@ def marker_id(path: str, text: str) -> bytes:
     format = fields.get("format", "")
     if lines[0] != _TITLE or not format.isdecimal():
         raise DataDirError(
-            f"{marker} is not a marker of Garage Lite; if {path} is the right directory, "
-            f"restore that file or replace it by an empty one"
+            f"{marker} is not a Garage Lite marker file; if {path} is the right directory, "
+            "restore that file or replace it with an empty one"
         )
     if int(format) > FORMAT:
         raise DataDirError(
@@ -172,9 +172,8 @@ def identify_directories(
         duplicate = next((other for other in decisions if other.id == id), None)
         if duplicate is not None:
             raise DataDirError(
-                f"{duplicate.directory.path} and {directory.path} are the same directory"
-                " (they show "
-                f"the same marker); name each only once in data_dir"
+                f"{duplicate.directory.path} and {directory.path} are the same directory (they "
+                "have the same marker); list each only once in data_dir"
             )
         decisions.append(IdentifiedDirectory(id, directory, new))
     return decisions
@@ -182,7 +181,7 @@ def identify_directories(
 
 def _check_wanted(wanted: Sequence[DataDirectory]) -> None:
     if not any(not directory.read_only for directory in wanted):
-        raise DataDirError("data_dir names no directory that may be written to")
+        raise DataDirError("data_dir has no writable directory")
     writable = [directory for directory in wanted if not directory.read_only]
     for directory in writable:
         if len(writable) > 1 and not directory.capacity:
@@ -210,9 +209,9 @@ def _identity(
     if not (here.marker or "").strip():
         if here.marker is None and known is not None and was_made:
             raise DataDirError(
-                f"the data of {path} is not there: its marker {path}/{MARKER_NAME} is missing. "
-                f"Is its disk mounted? If the disk was replaced by an empty one, create an empty "
-                f"file of that name and start again"
+                f"the data of {path} was not found: its marker {path}/{MARKER_NAME} is missing. "
+                "Is its disk mounted? If the disk was replaced by an empty one, create an empty "
+                "file of that name and start again"
             )
         if directory.read_only:
             raise DataDirError(

@@ -45,7 +45,7 @@ def advice(*, freeing: bool, old_nodes: bool) -> str:
     cannot report its reads, so that the data must be kept for the usual time.
     """
     when = "ten minutes (a node runs an older version)" if old_nodes else "a minute"
-    start = "Space is about to come back" if freeing else "Reads and deletes still work"
+    start = "Space will be freed shortly" if freeing else "Reads and deletes still work"
     return (
         f"{start}: the space of deleted objects is usable within {when},"
         " unless a copy, a download or a backup still needs them."

@@ -100,7 +100,7 @@ class FanOut:
 def _distinct_sets(sets: Sequence[NodeSet | None]) -> list[NodeSet]:
     """Return the distinct sets. Raises QuorumNotReached if no layout has been applied yet."""
     if not all(sets):
-        raise QuorumNotReached("no cluster layout was applied yet")
+        raise QuorumNotReached("no cluster layout has been applied yet")
     return [one for one in dict.fromkeys(sets) if one is not None]
 
 

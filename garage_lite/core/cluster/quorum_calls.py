@@ -123,7 +123,7 @@ class QuorumRound:
         good = sum(node in self._good for node in short.nodes)
         why = "; ".join(sorted({str(error) for error in self.failures.values()}))
         return QuorumNotReached(
-            f"{good} of the {short.needed} nodes needed answered{f' ({why})' if why else ''}"
+            f"{good} of the {short.needed} required nodes responded{f' ({why})' if why else ''}"
         )
 
 

@@ -110,9 +110,7 @@ def assign(
         )
     size = largest_partition_size(nodes, copies, spread, partitions)
     if size == 0:
-        raise NotAllowedHere(
-            "The nodes' capacities are too small: not one byte a partition could be stored."
-        )
+        raise NotAllowedHere("The nodes' capacities are too small to store one byte per partition.")
     graph, places = _graph(nodes, copies, spread, size, previous, partitions)
     if graph.augment_to_max(_SOURCE, _SINK) != partitions * copies:
         raise InvariantBroken("the closed form promised a partition size that the flow can't reach")

@@ -219,17 +219,17 @@ class SSTableCheck:
         self._indexes.append(found)
         handles = b"".join(BLOCK_HANDLE.pack(b.offset, b.end - b.offset) for b in blocks)
         if not self.gaps and not self.problems and handles != found.values:
-            self.problems.append(f"the index at byte {found.offset} does not name its blocks")
+            self.problems.append(f"the index at byte {found.offset} does not match its blocks")
             return
         if len(blocks) == len(found.keys) and any(
             string > block.keys[0] for string, block in zip(found.keys, blocks, strict=True)
         ):
-            self.problems.append(f"the index at byte {found.offset} hides rows")
+            self.problems.append(f"the index at byte {found.offset} omits rows")
 
     def _finish(self, lost: bool) -> None:
         footer = self.footer
         if self._hidden:
-            self.problems.append(f"its bloom filter hides {self._hidden} rows")
+            self.problems.append(f"its bloom filter omits {self._hidden} rows")
         if lost:
             self.gaps.append(LostRange(self.last, None))
         if footer is None:
@@ -237,14 +237,14 @@ class SSTableCheck:
         if self.rows_found == footer.rows:
             self.gaps.clear()  # The unreadable bytes held no rows.
         elif not self.gaps:
-            self.problems.append(f"it holds {self.rows_found} rows, and should {footer.rows}")
+            self.problems.append(f"it holds {self.rows_found} rows instead of {footer.rows}")
             self.gaps.append(LostRange(None, None))
         index_keys = tuple(index.keys[0] for index in self._indexes)
         handles = b"".join(BLOCK_HANDLE.pack(i.offset, i.end - i.offset) for i in self._indexes)
         if not self.problems and (
             index_keys != footer.index_keys or handles != footer.index_handles
         ):
-            self.problems.append("its footer does not name its indexes")
+            self.problems.append("its footer does not match its indexes")
 
 
 # --- WAL

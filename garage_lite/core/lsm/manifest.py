@@ -115,8 +115,8 @@ def decode_manifest(data: bytes) -> LsmManifest:
         )
     if fields[0] < FORMAT_MIN:
         raise DataDirError(
-            f"the metadata were written by a very old version of garage-lite (format {fields[0]},"
-            f" this one reads from {FORMAT_MIN}): update in steps"
+            f"the metadata was written by a very old version of garage-lite (format {fields[0]}, "
+            f"this one reads from {FORMAT_MIN}): update to an intermediate version first"
         )
     format_, store_id, sequence, next_number, damage, sstables = fields
     return LsmManifest(

@@ -140,7 +140,7 @@ class WalReader:
                 yield record
             start = self._later_batch(self.end)
         if not self.damage and self._ends_in_a_hole():
-            self.damage = f"what follows its byte {self.end} can't be read"
+            self.damage = f"the data after byte {self.end} can't be read"
 
     def _ends_in_a_hole(self) -> bool:
         """Return whether an unreadable page may hide a further record."""

@@ -79,7 +79,7 @@ def _check_rule(rule: CorsRule) -> None:
     for origin in rule["origins"]:
         _check_wildcard("AllowedOrigin", origin)
         if not origin.isascii() or not origin.isprintable() or not origin.split() == [origin]:
-            raise InvalidSetting(f'AllowedOrigin "{origin}" is not an origin.')
+            raise InvalidSetting(f'AllowedOrigin "{origin}" is not a valid origin.')
     for name in rule.get("headers", []):
         _check_wildcard("AllowedHeader", name)
         _check_name("AllowedHeader", name)
@@ -96,7 +96,7 @@ def _check_wildcard(element: str, pattern: str) -> None:
 
 def _check_name(element: str, name: str) -> None:
     if not _TOKEN(name):
-        raise InvalidSetting(f'{element} "{name}" is not the name of a header.')
+        raise InvalidSetting(f'{element} "{name}" is not a valid header name.')
 
 
 def requested(header: str | None) -> list[str]:

@@ -285,7 +285,7 @@ class SeenMarker:
             clock, items = decode(data, TAG)
             return cls(_context(clock), {_name(key): _context(flat) for key, flat in items})
         except (StorageFailed, ValueError, TypeError) as error:
-            raise InvalidArgument("That is no seen marker.") from error
+            raise InvalidArgument("The seen marker is not valid.") from error
 
     @property
     def text(self) -> str:
@@ -299,9 +299,9 @@ def parse_marker(text: str) -> SeenMarker:
         stream = decompressobj()
         data = stream.decompress(packed, K2V_RESPONSE_BYTES_MAX)
     except (UnicodeEncodeError, Error, ZlibError) as error:
-        raise InvalidArgument("That is no seen marker.") from error
+        raise InvalidArgument("The seen marker is not valid.") from error
     if not stream.eof:
-        raise InvalidArgument("That is no seen marker.")
+        raise InvalidArgument("The seen marker is not valid.")
     return SeenMarker.decode(data)
 
 

@@ -291,7 +291,7 @@ class Buckets:
             bucket = stored_bucket(view, bucket_id)
             taken = global_target(view, name)
             if taken is not None and taken.id != bucket_id:
-                raise AliasTaken(f"The name {name} already leads to another bucket.")
+                raise AliasTaken(f"The name {name} is already used by another bucket.")
             alias = alias_update(view, name, bucket_id, stamp)
             return [bucket_update(with_alias(bucket, name, stamp)), alias]
 
@@ -304,7 +304,7 @@ class Buckets:
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
             if not bucket.aliases.get(name):
-                raise NotAllowedHere(f"{name} is no global name of this bucket.")
+                raise NotAllowedHere(f"{name} is not a global alias of this bucket.")
             _check_not_last(bucket)
             alias = alias_update(view, name, None, stamp)
             return [bucket_update(without_alias(bucket, name, stamp)), alias]
@@ -320,7 +320,7 @@ class Buckets:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
             taken = local_target(view, name, key)
             if taken is not None and taken.id != bucket_id:
-                raise AliasTaken(f"The name {name} of this key already leads to another bucket.")
+                raise AliasTaken(f"This key already uses the name {name} for another bucket.")
             alias = local_alias_update(key, name, bucket_id, stamp)
             return [bucket_update(with_local_alias(bucket, key, name, stamp)), alias]
 
@@ -333,7 +333,9 @@ class Buckets:
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
             if key.local_aliases.get(name) != bucket_id.hex():
-                raise NotAllowedHere(f"{name} is no name of this bucket for key {key.id}.")
+                raise NotAllowedHere(
+                    f"{name} is not a local alias of this bucket for key {key.id}."
+                )
             _check_not_last(bucket)
             alias = local_alias_update(key, name, None, stamp)
             return [bucket_update(without_local_alias(bucket, key, name, stamp)), alias]

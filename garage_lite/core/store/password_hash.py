@@ -51,7 +51,7 @@ class PasswordHasher:
         """
         form = _PHC_FORMAT.fullmatch(hashed)
         if form is None or int(form[1]) * KIB > SLOW_HASH_BYTES or int(form[2]) > PASSES_MAX:
-            raise StorageFailed("a token's hash is of a form that this version does not check")
+            raise StorageFailed("a token's hash has a format that this version does not support")
         return await self._run_queued(partial(_matches, secret, hashed))
 
     async def run(self, work: Callable[[], T]) -> T:

@@ -20,6 +20,7 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.text.plurals import format_count
 
 RESTORED_FROM: Final = "restored-from"
 """An attribute of a restored version whose ETag differs from its source's: the source's
@@ -127,7 +128,7 @@ def check_versioning(bucket: Bucket) -> None:
 def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
     """Raise InvalidArgument if the bucket had no state at that point."""
     if len(point.prefix) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix has at most {KEY_BYTES_MAX} bytes.")
+        raise InvalidArgument(f"A prefix can have at most {KEY_BYTES_MAX} bytes.")
     if point.to_ms > now_ms:
         raise InvalidArgument("That time is in the future by this node's clock.")
     if point.to_ms < bucket.created_ms:
@@ -142,8 +143,8 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
         overlaps = prefix.startswith(point.prefix) or point.prefix.startswith(prefix)
         if rule["enabled"] and overlaps and days and point.to_ms + days * DAY_MS <= now_ms:
             message = (
-                f"The lifecycle rule {rule['id']!r} removes versions {days} day(s) after they were"
-                " replaced, so versions from that time may be gone."
+                f"The lifecycle rule {rule['id']!r} removes versions {format_count(days, 'day')} "
+                "after they were replaced, so versions from that time may be gone."
             )
             found.append(RestoreWarning("lifecycle", message))
             break

@@ -53,7 +53,7 @@ class SharedSettings:
         OperationAborted or QuorumNotReached.
         """
         if not _NAME.fullmatch(name):
-            raise InvalidArgument(f"{name[:100]!r} is no name of a setting.")
+            raise InvalidArgument(f"{name[:100]!r} is not a valid setting name.")
         key = catalog_row(Table.SETTING, name.encode())
         made: list[Any] = []
 

@@ -81,5 +81,5 @@ def parse_sync_rows(sent: Sequence[Any], shard: Shard) -> list[SyncRow]:
                     and shard_of(key) == shard
                 ):
                     continue
-        raise InvalidArgument("a peer sent what is no row of the place")
+        raise InvalidArgument("a peer sent a malformed row message")
     return [tuple(row) for row in sent]

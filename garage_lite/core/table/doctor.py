@@ -259,7 +259,7 @@ class _RowChecker:
         stored = self._rows.get(block_ref_row(block, data))
         if stored is None or BlockRef.decode(stored).deleted:
             self._report_damage(
-                key, f"nothing here keeps its block {block.hex()}", check="reference"
+                key, f"its block {block.hex()} has no reference on this node", check="reference"
             )
 
     def _report_damage(self, key: bytes, text: str, check: str = "object") -> None:

@@ -136,7 +136,7 @@ def _check_row(check: Precondition, row: bytes | None, single_node: bool) -> Non
             _check_closing(check, bucket)
     elif kind is PreconditionKind.NOT_ABORTED:
         if (row is None and single_node) or (row and Pending.decode(row).state in _ABORTED_STATES):
-            raise Unavailable("this upload took too long and was given up")
+            raise Unavailable("this upload took too long and was aborted")
     elif kind is PreconditionKind.NOT_DONE:
         if row and Pending.decode(row).state is PendingState.DONE:
             raise OperationAborted

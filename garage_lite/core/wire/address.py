@@ -48,7 +48,9 @@ def parse_tcp_address(text: str) -> TcpAddress:
     """Parse `host:port` or `[ipv6]:port`. Raises ValueError with a user-facing message."""
     host, colon, port = text.rpartition(":")
     if not colon or not host:
-        raise ValueError(f"{text!r} is no address; expected host:port, for example [::]:3901")
+        raise ValueError(
+            f"{text!r} is not a valid address; expected host:port, for example [::]:3901"
+        )
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:
@@ -73,11 +75,11 @@ def parse_peer(text: str) -> Peer:
     """Parse `<64 hex digits>@<address>`. Raises ValueError with a user-facing message."""
     name, at, address = text.partition("@")
     if not at:
-        raise ValueError(f"{text!r} is no peer; expected <64 hex digits>@<host>:<port>")
+        raise ValueError(f"{text!r} is not a valid peer; expected <64 hex digits>@<host>:<port>")
     try:
         node = bytes.fromhex(name) if name.isascii() and name.isalnum() else b""
     except ValueError:
         node = b""
     if len(node) != NODE_ID_BYTES:
-        raise ValueError(f"{text!r}: a node id is 64 hexadecimal digits")
+        raise ValueError(f"{text!r}: a node id must be 64 hexadecimal digits")
     return Peer(NodeId(node), parse_address(address))

@@ -59,21 +59,23 @@ def assess_clock(
         if waited_us < GRACE_US:
             return ClockAssessment(
                 ClockState.WAITING,
-                "This node's clock shows a time in the past: writes wait for a peer to show its"
-                f" time, or for {GRACE_US // 1_000_000} seconds.",
+                "This node's clock is in the past. Writes are paused until a peer reports its "
+                f"time, or for {GRACE_US // 1000000} seconds.",
             )
         return ClockAssessment(
             ClockState.SKEWED,
-            "This node's clock shows a time in the past, and no peer shows another: it is taken"
-            " as it is. Set the clock.",
+            "This node's clock is in the past, and no peer has reported its time, so the clock is "
+            "used as it is. Set the clock.",
         )
     skew_us = nearest_median(skews_us)
     if abs(skew_us) <= SKEWED_US:
         return ClockAssessment(ClockState.GOOD)
     differs = f"This node's clock is {_describe_skew(skew_us)} its peers' clocks"
     if abs(skew_us) > INSANE_US and (len(skews_us) > 1 or not plausible):
-        return ClockAssessment(ClockState.INSANE, f"{differs}: writes wait until it is set right.")
-    return ClockAssessment(ClockState.SKEWED, f"{differs}: set it right.")
+        return ClockAssessment(
+            ClockState.INSANE, f"{differs}: writes are paused until it is corrected."
+        )
+    return ClockAssessment(ClockState.SKEWED, f"{differs}: correct it.")
 
 
 def nearest_median(values: Sequence[int]) -> int:

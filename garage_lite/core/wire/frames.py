@@ -49,7 +49,7 @@ _GOODBYE: Final = bytes(TAG_BYTES)
 
 
 class WireDamaged(NodeError):
-    """The connection to a peer carried something no peer of ours sends; it was closed."""
+    """A peer sent invalid data, so the connection was closed."""
 
 
 class FrameSender:
@@ -219,7 +219,7 @@ class FrameReceiver:
             self._start += WIDE_HEADER_BYTES
             self._length = int.from_bytes(self._buffer[start : self._start], "big")
             if not TAG_BYTES <= self._length <= WIDE_BODY_BYTES_MAX + TAG_BYTES:
-                raise WireDamaged(f"a frame of {self._length} bytes was announced: none is so long")
+                raise WireDamaged(f"a frame of {self._length} bytes exceeds the maximum length")
             return
         self._start += HEADER_BYTES
         header = self._open(self._buffer, start, HEADER_BYTES)
@@ -256,5 +256,5 @@ class FrameReceiver:
         box = ffi.from_buffer(buffer) + at
         nonce = self._nonces.take()
         if self._cipher.open(ffi.from_buffer(plain), box, size, nonce, self._key):
-            raise WireDamaged("a frame was damaged on its way, forged or sent again")
+            raise WireDamaged("a frame was corrupted, forged or replayed")
         return plain

@@ -52,7 +52,7 @@ _SERVER_PROOF_BYTES: Final = _SIGNATURE_BYTES + _BOX_TAG_BYTES
 
 
 class HandshakeFailed(NodeError):
-    """The other side does not hold this cluster's secret, or is not the node it should be."""
+    """The peer does not have this cluster's secret, or is not the expected node."""
 
 
 class HandshakeStep(Enum):

@@ -74,7 +74,7 @@ def read_hello(raw: Any) -> Hello:
         ):
             parsed_addresses = tuple(read_address(each) for each in addresses)
             return Hello(boot, serial, parsed_addresses, port, read_facts(facts), level)
-    raise WireDamaged("a peer's greeting can't be read")
+    raise WireDamaged("a peer's hello message can't be read")
 
 
 def read_hello_response(payload: Any) -> Hello:
@@ -82,14 +82,14 @@ def read_hello_response(payload: Any) -> Hello:
     match payload:
         case [hello, str() | None, *_]:
             return read_hello(hello)
-    raise WireDamaged("a peer's answer to a greeting can't be read")
+    raise WireDamaged("a peer's response to a hello message can't be read")
 
 
 def read_facts(raw: Any) -> Facts:
     """Validate a peer's `facts`. Raises WireDamaged if they are not a map or are too large."""
     if not isinstance(raw, dict) or not all(isinstance(name, str) for name in raw):
-        raise WireDamaged("a peer tells facts that are no map")
+        raise WireDamaged("a peer sent malformed node information")
     packed: bytes = msgpack.packb(raw, use_bin_type=True)
     if len(packed) > FACTS_BYTES_MAX:
-        raise WireDamaged("a peer tells too many facts")
+        raise WireDamaged("a peer sent too much node information")
     return raw

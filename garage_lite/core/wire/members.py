@@ -91,7 +91,7 @@ class Members:
 def read_members(raw: Any) -> Members:
     """Parse the output of `to_wire`. Raises WireDamaged."""
     if not isinstance(raw, list) or len(raw) > MEMBERS_MAX:
-        raise WireDamaged("a list of members is too long or no list")
+        raise WireDamaged("a list of members is malformed or too long")
     entries: dict[NodeId, tuple[int, MemberStatus]] = {}
     for each in raw:
         match each:
@@ -100,5 +100,5 @@ def read_members(raw: Any) -> Members:
             ):
                 entries[NodeId(node)] = (version, MemberStatus(status))
             case _:
-                raise WireDamaged("a list of members names something that is no member")
+                raise WireDamaged("a list of members has a malformed entry")
     return Members(entries)

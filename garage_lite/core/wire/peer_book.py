@@ -337,7 +337,7 @@ def _make_room_for_address(known: PeerEntry, good_ms: int) -> bool:
 def read_gossip(gossip: Any) -> list[tuple[NodeId, int, list[tuple[TcpAddress, int]]]]:
     """Parse a gossip message. Raises WireDamaged."""
     if not isinstance(gossip, list) or len(gossip) > 2 * PEERS_MAX:
-        raise WireDamaged("a peer's gossip is too long or no list")
+        raise WireDamaged("a peer's gossip is malformed or too long")
     return [_read_node(each) for each in gossip]
 
 
@@ -347,26 +347,26 @@ def _read_node(raw: Any) -> tuple[NodeId, int, list[tuple[TcpAddress, int]]]:
             len(node) == NODE_ID_BYTES and age_ms >= 0 and len(aged_addresses) <= ADDRESSES_MAX
         ):
             return NodeId(node), age_ms, [_read_aged_address(entry) for entry in aged_addresses]
-    raise WireDamaged("a peer's gossip names something that is no node")
+    raise WireDamaged("a peer's gossip has a malformed node")
 
 
 def _read_aged_address(raw: Any) -> tuple[TcpAddress, int]:
     match raw:
         case [str() as text, int() as age_ms] if age_ms >= 0:
             return read_address(text), age_ms
-    raise WireDamaged("a peer's gossip names something that is no address")
+    raise WireDamaged("a peer's gossip has a malformed address")
 
 
 def read_address(text: Any) -> TcpAddress:
     """Parse an address received from a peer. Raises WireDamaged."""
     if not isinstance(text, str) or len(text) > HOST_CHARS_MAX + 8:
-        raise WireDamaged("a peer tells an address that is too long or no text")
+        raise WireDamaged("a peer sent an address that is malformed or too long")
     try:
         address = parse_tcp_address(text)
     except ValueError as error:
-        raise WireDamaged(f"a peer tells a wrong address: {error}") from error
+        raise WireDamaged(f"a peer sent an invalid address: {error}") from error
     if address.port == 0 or not address.host.isprintable():
-        raise WireDamaged(f"a peer tells a wrong address: {text!r}")
+        raise WireDamaged(f"a peer sent an invalid address: {text!r}")
     return address
 
 

@@ -45,6 +45,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     DONE,
@@ -145,7 +146,7 @@ class RestoreJob:
         self._is_canceled = True
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(progress=f"{self.report.examined} keys")
+        return WorkerProgress(progress=f"{format_count(self.report.examined, 'key')}")
 
     async def wait(self) -> None:
         """A job is never idle."""
@@ -158,7 +159,9 @@ class RestoreJob:
         except Exception:
             # The runner would repeat the step, which would skip the rest of the page.
             log.exception("%s failed", self.name)
-            return self._end(RestoreState.FAILED, "An internal error; the node's log says more.")
+            return self._end(
+                RestoreState.FAILED, "An internal error occurred. See the node's log for details."
+            )
 
     def _end(self, state: RestoreState, error: str | None = None) -> StepResult:
         report = self.report

@@ -77,13 +77,13 @@ class SteadyClock:
         if self._seen is not None:
             jump_us = (wall - self._seen[0]) - (monotonic - self._seen[1])
             if jump_us > CLOCK_JUMP_US:
-                self.pause(f"the clock has leapt ahead by {jump_us // 1_000_000} seconds")
+                self.pause(f"the clock has jumped ahead by {jump_us // 1000000} seconds")
         self._seen = wall, monotonic
         return None if self.is_paused else wall
 
     def pause(self, reason: str) -> None:
         """Stop reporting the time for `pause_us`, and log the reason."""
-        log.warning("Nothing expires for now: %s", reason)
+        log.warning("Lifecycle expiration is paused: %s", reason)
         self._paused_until_us = self._monotonic_us() + self._pause_us
 
 
@@ -255,7 +255,7 @@ class LifecycleWorker:
         run = self._run
         lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
         if self._clock.is_paused:
-            lines.insert(0, "Waits, for the time has leapt")
+            lines.insert(0, "Paused because the clock jumped ahead")
         if not run.running:
             return WorkerProgress(freeform=lines if run.day != _NEVER else ())
         done = self._bucket_count - len(self._left or ())

@@ -301,16 +301,16 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     """Add the metrics that are specific to Garage Lite. Units are seconds and bytes."""
     metadata, status = context.metadata, context.metadata.status()
     commits = metadata.commits
-    name, info = "garage_lite_log_commit_duration", "Until records are durable in the metadata log"
+    name, info = ("garage_lite_log_commit_duration", ("Commit latency of the metadata log"))
     page.histogram(name, info, commits.times)
     for name, info, value in (
         ("log_records", "Records made durable in the metadata log", commits.records),
-        ("compacted_bytes", "Written to segments, by flushes and merges", status.compacted_bytes),
+        ("compacted_bytes", "Bytes written to segments", status.compacted_bytes),
     ):
         page.number(f"garage_lite_{name}", info, value)
     page.counter(
         "garage_lite_ballot_steps",
-        "Steps of ballots; a pause is made where another ballot was in the way",
+        "Paxos ballot steps; a pause means that another ballot was in progress",
         context.storage.tables.registers.steps,
     )
     mesh = context.mesh
@@ -320,22 +320,22 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     }
     page.samples(
         "garage_lite_refused_connections",
-        "Nodes and strangers that were not let in, by what they failed at",
+        "Rejected RPC connections, by reason",
         "counter",
         [({"at": at}, count) for at, count in refused.items()],
     )
     for name, info, value in (
         ("segments", "Live segments of the metadata store", status.sstables),
-        ("segment_bytes", "Their size", status.sstable_bytes),
-        ("memtable_bytes", "What rows not yet in a segment cost in memory", status.memtable_bytes),
+        ("segment_bytes", "Total size of the live segments", status.sstable_bytes),
+        ("memtable_bytes", "Memory used by the memtables", status.memtable_bytes),
         ("log_bytes", "Size of the metadata log's files", status.log_bytes),
-        ("merging_rows", "Rows that compaction is at work on", status.merging_rows),
+        ("merging_rows", "Rows being compacted", status.merging_rows),
         (
             "metadata_failed",
             "Whether the metadata store refuses writes until the next start",
             int(bool(status.failed)),
         ),
-        ("memory_bytes", "Memory of this process that no file holds", sources.memory_bytes()),
+        ("memory_bytes", "Anonymous memory of this process", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)
     backups = BackupRecord() if context.backups is None else context.backups.record
@@ -361,9 +361,9 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
             if peer.skew_us is not None
         ],
     )
-    name, info = "garage_lite_dropped_spans", "Spans that no collector of traces got"
+    name, info = "garage_lite_dropped_spans", "Trace spans that were dropped"
     page.counter(name, info, sources.dropped_spans)
-    name, info = "garage_lite_event_loop_lag", "By how much a timer of the event loop was late"
+    name, info = "garage_lite_event_loop_lag", "Event loop lag"
     page.histogram(name, info, sources.loop_lag)
 
 
@@ -376,8 +376,8 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
         "blocks_background": service.background,
     }
     for name, info, used in (
-        ("budget_used_bytes", "Of each share of memory, what is taken now", True),
-        ("budget_total_bytes", "Each share of memory", False),
+        ("budget_used_bytes", "Memory in use, by budget", True),
+        ("budget_total_bytes", "Size of each memory budget", False),
     ):
         samples = [
             ({"share": share}, of.total - of.free if used else of.total)

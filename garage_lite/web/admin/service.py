@@ -120,7 +120,9 @@ class AdminEndpoint:
             return self._error(request, error)
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            details = AdminError("InternalError", "An internal error; the node's log says more.")
+            details = AdminError(
+                "InternalError", "An internal error occurred. See the node's log for details."
+            )
             return self._error(request, details)
 
     async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -166,7 +168,7 @@ class AdminEndpoint:
         if not self._context.access.metrics_open:
             await self._authorize(request, METRICS)
         if self._context.metrics_text is None:
-            raise AdminError("NoSuchEndpoint", "This node serves no metrics.")
+            raise AdminError("NoSuchEndpoint", "Metrics are not available on this node.")
         body = self._context.metrics_text().encode()
         return web.Response(body=body, headers={**COMMON_HEADERS, "Content-Type": CONTENT_TYPE})
 
@@ -325,11 +327,11 @@ def _parse_json(body: bytes) -> Any:
     try:
         return json.loads(body, parse_constant=_reject_constant)
     except (ValueError, RecursionError) as error:
-        raise bad_request(f"the body is no valid JSON: {error}") from error
+        raise bad_request(f"the body is not valid JSON: {error}") from error
 
 
 def _reject_constant(name: str) -> Any:
-    raise ValueError(f"{name} is no JSON number")
+    raise ValueError(f"{name} is not a valid JSON number")
 
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
@@ -380,7 +382,7 @@ class _WebServer(BoundedServer):
         if status >= 500:
             return None
         response = web.Response(
-            status=status, text="This is no HTTP request.\n", headers=COMMON_HEADERS
+            status=status, text="This is not a valid HTTP request.\n", headers=COMMON_HEADERS
         )
         response.force_close()
         return response

@@ -55,7 +55,7 @@ CONTENT_SECURITY_POLICY: Final = (
 )
 _STATES: Final = {
     WorkerState.BUSY: "working",
-    WorkerState.THROTTLED: "working, with rests",
+    WorkerState.THROTTLED: "working (throttled)",
     WorkerState.IDLE: "waiting for work",
     WorkerState.DONE: "done",
 }
@@ -94,7 +94,10 @@ async def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]
         return (
             "warn",
             "This node has no role yet, so it stores nothing.",
-            [*remarks, "Give it one: garage-lite layout assign, then garage-lite layout apply."],
+            [
+                *remarks,
+                "To give it one, run garage-lite layout assign, then garage-lite layout apply.",
+            ],
         )
     remarks += map(zone_warning_text, zone_warnings(context.layout.history.current))
     faults = (NoticeKind.ALARM, NoticeKind.COMPACTION_STOPPED)
@@ -104,7 +107,7 @@ async def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]
     if status == "unavailable":
         return "bad", "This node can't serve requests.", remarks
     if status == "degraded":
-        return "warn", "This node works, but some storage nodes don't answer.", remarks
+        return "warn", "This node is working, but some storage nodes are not responding.", remarks
     if needs_attention:
         return "warn", "This node is running, but something needs your attention.", remarks
     if remarks:
@@ -144,7 +147,7 @@ async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
 
 def _space_text(space: DiskSpace | None) -> str:
     if space is None:
-        return "does not answer"
+        return "not responding"
     return f"{format_size(space.available)} free of {format_size(space.total)}"
 
 

@@ -160,7 +160,9 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         raise
     except Exception:
         log.exception("%s %s failed", request.method, request.path)
-        internal_error = AdminError("InternalError", "An internal error; the node's log says more.")
+        internal_error = AdminError(
+            "InternalError", "An internal error occurred. See the node's log for details."
+        )
         response = _error_response(internal_error, ctx)
     if ctx.session is not None:  # otherwise anyone could push real entries out of the log
         about = request.rel_url.query.get("id", "")

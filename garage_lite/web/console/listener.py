@@ -32,8 +32,8 @@ log = logging.getLogger("garage_lite.web.console.entrance")
 
 
 _NOT_PUBLIC: Final = (
-    "The console is not on the internet. Open it from the local network, or run"
-    " `garage-lite domain set --public-console on` on the node."
+    "The console is not available from the internet. Open it from the local network, or run "
+    "`garage-lite domain set --public-console on` on the node."
 )
 PublicResponse = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 

@@ -61,7 +61,9 @@ def require_c_parser() -> None:
     The pure-Python parser has had request smuggling vulnerabilities.
     """
     if inspect.isfunction(http_parser.HttpRequestParser.feed_data):
-        raise StartupError("aiohttp came without its C parser; refusing to serve with the other.")
+        raise StartupError(
+            "aiohttp was installed without its C parser, which Garage Lite requires."
+        )
 
 
 @cache

@@ -92,7 +92,9 @@ class BoundedServer(web.Server):
                 self._warn_at = self.loop.time() + _WARNING_SECONDS
                 port = transport.get_extra_info("sockname")
                 log.warning(
-                    "%s has %d connections: each new one ends one", port, self._connections_max
+                    "%s has reached %d connections: each new connection closes an existing one",
+                    port,
+                    self._connections_max,
                 )
 
     def leave(self, connection: BoundedConnection) -> None:
@@ -183,7 +185,7 @@ class BoundedConnection(web.RequestHandler):
             self._writable = self._server.loop.create_future()
             await self._writable
         if self.transport is None:
-            raise ConnectionResetError("the client has gone")
+            raise ConnectionResetError("the client disconnected")
 
     def _wake_writer(self) -> None:
         writable, self._writable = self._writable, None

@@ -140,7 +140,7 @@ class Endpoint:
             keep_alive, note = False, "client gone"
         except Exception:
             keep_alive, note = False, "broken off"
-            log.exception("request %s was broken off", request_id)
+            log.exception("request %s was aborted", request_id)
         finally:
             self.in_flight -= 1
             self.service.counts.received_bytes += exchange.payload.total_bytes
@@ -190,7 +190,7 @@ def check_coding(exchange: HttpExchange) -> None:
     No other coding is decoded, so the stored data would differ from what the client intended.
     """
     if exchange.headers.get("Transfer-Encoding", "").strip().lower() != "chunked":
-        raise BadContent("The only Transfer-Encoding understood here is chunked.")
+        raise BadContent("The only supported Transfer-Encoding is chunked.")
 
 
 def request_line(

@@ -87,7 +87,7 @@ async def send(
     if transport is None or transport.is_closing():
         if reply.stream is not None:
             await reply.stream.aclose()
-        raise ConnectionResetError("the client has gone")
+        raise ConnectionResetError("the client disconnected")
     if not with_body or reply.status in _NO_BODY:
         transport.write(head)
         await drain(connection)
@@ -110,7 +110,7 @@ async def send_rest(connection: Connection, rest: bytes) -> int:
     The connection must be closed afterwards.
     """
     if connection.transport is None:
-        raise ConnectionResetError("the client has gone")
+        raise ConnectionResetError("the client disconnected")
     connection.transport.write(rest)
     await drain(connection)
     return len(rest)
@@ -145,7 +145,7 @@ async def drain(connection: Connection) -> None:
     transport = connection.transport
     if transport is not None and not connection.writing_paused:
         if transport.is_closing():
-            raise ConnectionResetError("the client has gone")
+            raise ConnectionResetError("the client disconnected")
         return
     try:
         async with asyncio.timeout(STALL_SECONDS_MAX):
@@ -153,4 +153,4 @@ async def drain(connection: Connection) -> None:
     except TimeoutError as error:
         if connection.transport is not None:  # close() would also wait for the client
             connection.transport.abort()
-        raise ConnectionResetError("the client takes nothing in") from error
+        raise ConnectionResetError("the client stopped reading") from error

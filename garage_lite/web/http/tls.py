@@ -67,10 +67,10 @@ class Certificate:
         except ConfigError as error:
             if error.message != self._last_error:
                 self._last_error = error.message
-                log.error("the TLS certificate in use stays: %s", error.message)
+                log.error("keeping the current TLS certificate: %s", error.message)
             return False
         self._last_error = ""
-        log.info("the TLS certificate %s was read anew", self._paths[0])
+        log.info("the TLS certificate %s was reloaded", self._paths[0])
         return True
 
     def _stat_files(self) -> _FileStats:
@@ -95,7 +95,9 @@ class Certificate:
             context.load_cert_chain(certificate, key, password=_no_password)
         except ssl.SSLError as error:
             why = error.reason or "not PEM"
-            raise ConfigError(f"{certificate} and {key} are no usable pair: {why}") from error
+            raise ConfigError(
+                f"{certificate} and {key} are not a valid certificate and key pair: {why}"
+            ) from error
         except OSError as error:
             raise _unreadable(error) from error
         except ValueError as error:

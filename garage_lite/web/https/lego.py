@@ -43,9 +43,9 @@ _LOST_ACCOUNT: Final = re.compile(
 _CAUSES: Final = {
     "error:rateLimited": "The certificate authority's rate limit was reached.",
     "unrecognized DNS provider": "This build of lego lacks the DNS provider. Install another.",
-    "error:rejectedIdentifier": "The certificate authority issues no certificate for this name.",
-    "error:invalidContact": "The certificate authority refuses the email address.",
-    "error:invalidEmail": "The certificate authority refuses the email address.",
+    "error:rejectedIdentifier": "The certificate authority does not support this name.",
+    "error:invalidContact": "The certificate authority rejected the email address.",
+    "error:invalidEmail": "The certificate authority rejected the email address.",
     "error:caa": "A CAA record of the domain forbids this certificate authority.",
     "error:dns": "The certificate authority can't find the name in the DNS.",
     "error:connection": "The certificate authority can't reach this node on port 80. Check the DNS"
@@ -56,7 +56,7 @@ _CAUSES: Final = {
     " provider and its credentials.",
     "time limit exceeded": "The DNS record for the proof did not appear in time.",
     "get directory at": "The certificate authority can't be reached, or is not trusted.",
-    "urn:ietf:params:acme:error": "The certificate authority refused.",
+    "urn:ietf:params:acme:error": "The certificate authority rejected the request.",
 }
 """The first text that occurs in lego's error determines the explanation."""
 
@@ -159,7 +159,9 @@ class Lego:
             await asyncio.to_thread(remove_tree, home / "accounts")
             status, output = await _run(program, order, home, environment, seconds)
         if status < 0:
-            raise OrderFailed(f"lego was ended by signal {-status}. The machine may lack memory.")
+            raise OrderFailed(
+                f"lego was killed by signal {-status}. The machine may be out of memory."
+            )
         if status:
             raise OrderFailed(explain(output, _secrets(settings)))
         _, listing = await _run(program, ["--path=.", "list"], home, environment, seconds)

@@ -334,7 +334,7 @@ class HttpsService:
             except OSError as error:
                 log.error("Can't write to %s: %s", self._directory, error.strerror)
             except Exception:
-                log.exception("Keeping the certificates current failed")
+                log.exception("Certificate renewal failed")
             await asyncio.sleep(POLL_SECONDS)
 
     async def _order(self, settings: HttpsSettings, name: str) -> None:

@@ -82,7 +82,7 @@ def _single_sort_key(wanted: K2vRange) -> bytes:
     if wanted.start is None:
         raise bad_request("start is missing: with singleItem it is the item's sort key.")
     if wanted != K2vRange(start=wanted.start):
-        raise bad_request("prefix, end, limit and reverse go not with singleItem.")
+        raise bad_request("prefix, end, limit and reverse can't be used with singleItem.")
     return wanted.start
 
 

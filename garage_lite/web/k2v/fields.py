@@ -36,13 +36,13 @@ class K2vFields:
         if value is None:
             value = self._sent.get(_with_underscores(name))
         if value is not None and type(value) is not kind:
-            raise bad_request(f"The value of {name} has a wrong type.")
+            raise bad_request(f"The value of {name} has the wrong type.")
         return value
 
     def text(self, name: str) -> str | None:
         value: str | None = self._get(name, str)
         if value is not None and any("\ud800" <= letter <= "\udfff" for letter in value):
-            raise bad_request(f"The value of {name} is no Unicode text.")
+            raise bad_request(f"The value of {name} is not valid Unicode.")
         return value
 
     def required(self, name: str) -> str:
@@ -57,7 +57,7 @@ class K2vFields:
     def number(self, name: str) -> int | None:
         value: int | None = self._get(name, int)
         if value is not None and not 0 <= value <= NUMBER_MAX:
-            raise bad_request(f"{name} must be a number that is not negative.")
+            raise bad_request(f"{name} must be a non-negative number.")
         return value
 
     def range(self) -> K2vRange:

@@ -92,7 +92,7 @@ async def insert_item(context: K2vContext, request: S3Request) -> HttpResponse:
 async def delete_item(context: K2vContext, request: S3Request) -> HttpResponse:
     name, seen = _sort_key(request), _causal_context(request)
     if seen is None:
-        raise bad_request(f"The header {TOKEN_HEADER} is missing: it says what is deleted.")
+        raise bad_request(f"The header {TOKEN_HEADER} is required to delete an item.")
     await context.k2v.insert(request.bucket.id, [Insert(request.key, name, None, seen)])
     return HttpResponse(204)
 

@@ -114,7 +114,7 @@ class K2vService:
         self._check_layout()
         operation = find_operation(request)
         if request.bucket_name is None:
-            raise bad_request("No bucket is named.")
+            raise bad_request("The request does not specify a bucket.")
         request.bucket = await directory.find(request.bucket_name, request.access_key.id)
         check_permission(request, request.bucket, operation.permission)
         return operation
@@ -130,7 +130,7 @@ class K2vService:
 
     def _check_layout(self) -> None:
         if not self._context.has_layout():
-            raise Unavailable("No layout was applied yet: give this node a role first.")
+            raise Unavailable("No layout has been applied yet. Assign a role to this node first.")
 
     # --- CORS
 
@@ -139,7 +139,7 @@ class K2vService:
         origin = request.header("origin")
         method = request.header("access-control-request-method")
         if not origin or not method:
-            raise bad_request("A preflight names an origin and a method.")
+            raise bad_request("A preflight request must specify an origin and a method.")
         names = requested(request.header("access-control-request-headers"))
         directory = self._context.directory
         if not directory.is_fresh:

@@ -241,8 +241,8 @@ def _check_layout(context: S3Context) -> None:
     """Raise Unavailable if no layout has been applied."""
     if not context.has_layout():
         raise Unavailable(
-            "No layout was applied yet: give this node a role first"
-            " (layout assign, then layout apply; or start it with --single-node)."
+            "No layout has been applied yet. Give this node a role with `garage-lite layout "
+            "assign` and `garage-lite layout apply`, or start it with --single-node."
         )
 
 

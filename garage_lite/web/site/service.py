@@ -127,7 +127,7 @@ class SiteService:
     async def _site(self, domain: str) -> Bucket:
         """Return the bucket that serves a domain. Raises NoSite or Unavailable."""
         if not self._context.has_layout():
-            raise Unavailable("No layout was applied yet.")
+            raise Unavailable("No layout has been applied yet.")
         directory = self._context.directory
         if not directory.is_fresh:
             await directory.ensure_fresh()
@@ -254,7 +254,7 @@ def _no_header(name: str) -> None:
 
 
 def method_not_allowed() -> S3Error:
-    error = S3Error("MethodNotAllowed", "A website is read with GET and HEAD.")
+    error = S3Error("MethodNotAllowed", "Websites support only GET and HEAD requests.")
     error.headers = [("Allow", ", ".join(METHODS))]
     return error
 

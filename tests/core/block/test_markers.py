@@ -78,7 +78,7 @@ def test_an_empty_marker_takes_a_directory_over() -> None:
         (with_marker(C), KNOWN, "wrong disk is mounted at /a"),
         (with_marker(C), {}, "another Garage Lite node"),
         (with_marker(B), KNOWN, "the same directory"),
-        (PathState(True, "hello\n"), KNOWN, "not a marker"),
+        (PathState(True, "hello\n"), KNOWN, "not a Garage Lite marker"),
         (
             PathState(True, marker_text(A, "me").replace("format 1", "format 3")),
             KNOWN,
@@ -108,7 +108,7 @@ def test_the_set_itself_must_make_sense() -> None:
     def never() -> bytes:
         raise AssertionError
 
-    with pytest.raises(DataDirError, match="no directory that may be written"):
+    with pytest.raises(DataDirError, match="no writable directory"):
         identify_directories([DataDirectory("/a", 1, True)], [NOTHING], {}, never)
     with pytest.raises(DataDirError, match="/b needs a capacity"):
         identify_directories(

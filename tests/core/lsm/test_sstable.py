@@ -134,5 +134,5 @@ def test_a_manifest_too_old_for_us_is_refused_in_plain_words(
 ) -> None:
     data = encode_manifest(MANIFEST)
     monkeypatch.setattr("garage_lite.core.lsm.manifest.FORMAT_MIN", 2)
-    with pytest.raises(DataDirError, match="update in steps"):
+    with pytest.raises(DataDirError, match="an intermediate version first"):
         decode_manifest(data)

@@ -51,7 +51,7 @@ async def test_settings_are_bounded(tmp_path: Path) -> None:
     with pytest.raises(InvalidArgument, match="too long"):
         await settings.set("n", "x" * SHARED_SETTING_BYTES_MAX)
     for name in ("", "É", "a b", "x" * 101):
-        with pytest.raises(InvalidArgument, match="no name"):
+        with pytest.raises(InvalidArgument, match="not a valid setting name"):
             await settings.set(name, 1)
     for number in range(SHARED_SETTINGS_MAX):
         await settings.set(f"n{number}", number)

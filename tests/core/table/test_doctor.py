@@ -250,7 +250,7 @@ def test_a_row_of_a_newer_program_is_told_as_such() -> None:
 def test_findings_are_bounded_but_all_counted() -> None:
     findings = Findings()
     for number in range(3000):
-        findings.note("block file", str(number), "nothing uses it")
+        findings.note("block file", str(number), "it is unused")
     findings.damage("log", "there", "torn")
     assert len(findings.reported) == 1001 and not findings.sound
     assert findings.counts["block file", "note"] == 3000

@@ -349,7 +349,7 @@ async def test_a_leap_of_the_time_holds_everything_for_a_day(w: Expiring) -> Non
     w.days = 3000
     await w.run()
     assert await w.listed() == ["k"]
-    assert lines(w.worker)[0] == "Waits, for the time has leapt"
+    assert lines(w.worker)[0] == "Paused because the clock jumped ahead"
 
 
 async def test_far_too_many_days_since_the_last_run_are_a_leap_too(w: Expiring) -> None:

@@ -152,7 +152,7 @@ async def test_what_is_finished_while_it_is_suspected_stays(world: TablesOnDisk)
     worker = RepairWorker(VersionRepair(world.tables), world.tables, world.clock)
     while not worker.progress().freeform:
         await worker.work()
-    assert list(worker.progress().freeform) == ["1 wait to be looked at again"]
+    assert list(worker.progress().freeform) == ["1 waiting to be checked again"]
     await write(world, object_row(1, VersionKind.BLOCKS, 1))
     assert await finish(worker, world) == 0
     assert await data_left(world) == {data(1)}

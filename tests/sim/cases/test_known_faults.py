@@ -95,7 +95,7 @@ def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
 
         async def seconds(work: Coroutine[Any, Any, Any]) -> float:
             start = cluster.loop.time()
-            with pytest.raises(QuorumNotReached, match="of the 2 nodes needed answered"):
+            with pytest.raises(QuorumNotReached, match="of the 2 required nodes responded"):
                 await work
             return cluster.loop.time() - start
 

@@ -129,7 +129,7 @@ def test_offers_that_wait_are_bounded_in_number_and_time() -> None:
             offers = [refusal_of(cluster, [REFERENCE]) for _ in range(WAITING_MAX + 3)]
             said = await asyncio.gather(*offers)
             assert sum("too many" in words for words in said) == 3
-            assert sum("did not come" in words for words in said) == WAITING_MAX
+            assert sum("did not arrive" in words for words in said) == WAITING_MAX
 
     run_on(test)
 

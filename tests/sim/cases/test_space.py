@@ -291,7 +291,7 @@ def test_a_read_and_a_backup_keep_their_blocks_on_a_single_node() -> None:
         with sim.running.storage.blocks.store.leases.hold_all_blocks():
             await asyncio.sleep(2 * MINUTE)
             assert len(stored_blocks(sim)) == 10
-            assert "Space is about to come back" in (await fill(sim, first=1))[1]
+            assert "Space will be freed shortly" in (await fill(sim, first=1))[1]
             before = len(stored_blocks(sim))
         await cluster.until(lambda: len(stored_blocks(sim)) <= before - 10, MINUTE)
 
@@ -323,7 +323,7 @@ def test_no_space_is_promised_for_a_refused_block() -> None:
         await limit(sim, used(sim) + BLOCK // 2)  # there is room for the rows, but not the block
         assert (await fill(sim, BLOCK, count))[0] == count
         await asyncio.sleep(5)
-        assert "about to come back" not in (await fill(sim, BLOCK, count))[1]
+        assert "will be freed shortly" not in (await fill(sim, BLOCK, count))[1]
 
     simulate(test, 1)
 

@@ -99,10 +99,10 @@ async def test_answers_that_make_no_sense(lone: Lone) -> None:
         found = await street.do("ListWorkers", PEER.hex())
         assert found["success"] == {}
         assert found["error"] == {PEER.hex(): "The node's answer can't be read."}
-    street.answer = AccessDenied("greet first")
+    street.answer = AccessDenied("must be sent first")
     found = await street.do("ListWorkers", "*")
     assert list(found["success"]) == [HERE.hex()]
-    assert "greet first" in found["error"][PEER.hex()]
+    assert "must be sent first" in found["error"][PEER.hex()]
 
 
 async def test_a_variable_is_set_everywhere(lone: Lone) -> None:

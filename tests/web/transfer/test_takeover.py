@@ -325,7 +325,7 @@ async def test_keys_names_permissions_and_quotas_come_from_garage(lone, version)
     [
         ({"token": "wrong"}, "Admin API at .* denies access"),
         ({"answer": lambda request: {"hello": 1}}, "does not respond as Garage's Admin API"),
-        ({"answer": lambda request: []}, "belongs to another server"),
+        ({"answer": lambda request: []}, "belongs to a different server"),
     ],
 )
 async def test_an_unusable_admin_api_is_named(lone, options, message):

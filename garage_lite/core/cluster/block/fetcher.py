@@ -76,7 +76,7 @@ class BlockFetcher:
         self._throttle = throttle
         self._latencies = LatencyEstimates()
         self._maglev = Maglev(())
-        self._cleanup_tasks = TaskSet(partial(log.debug, "after a read that was given up: %s"))
+        self._cleanup_tasks = TaskSet(partial(log.debug, "after a cancelled read: %s"))
 
     def sources(self, block: BlockHash) -> list[NodeId]:
         """Return the reachable peers that may have a block, in the order in which to try them."""
@@ -212,7 +212,7 @@ class BlockFetcher:
             priority=BACKGROUND if background else BULK,
         )
         if reply.stream is None or not isinstance(reply.payload, int):
-            raise BlockCorrupt("a node answered with what is no block")
+            raise BlockCorrupt("a node sent a malformed block response")
         ended = False
         try:
             stored = await self._receive(attempt, reply.stream, reply.payload, background)
@@ -227,7 +227,7 @@ class BlockFetcher:
         self, attempt: _Attempt, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> StoredBlock:
         if not 0 <= size <= STORED_BYTES_MAX:
-            raise BlockCorrupt("a node sends a block that is too big")
+            raise BlockCorrupt("a node sent a block that is too big")
         pieces: list[Buffer] = []
         left = size + 1
         stall = STALL_BACKGROUND_SECONDS if background else STALL_SECONDS

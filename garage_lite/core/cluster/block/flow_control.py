@@ -199,7 +199,7 @@ class ByteSemaphore:
             self.free -= amount
             return
         if len(self._waiting) >= WAITING_MAX:
-            raise Unavailable("this node has too many blocks under way")
+            raise Unavailable("this node has too many block transfers in progress")
         granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append((amount, granted))
         try:

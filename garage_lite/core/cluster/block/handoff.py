@@ -139,7 +139,7 @@ class BlockHandoff:
         try:
             await self._sender.push(node, block, stored)
         except NodeError as error:
-            log.warning("block %s was not taken by its owner: %s", block.hex(), error.message)
+            log.warning("block %s was not accepted by its owner: %s", block.hex(), error.message)
             return BlockStatus.NEEDED
         self.sent.add((node.hex()[:16],))
         return BlockStatus.HELD

@@ -142,7 +142,7 @@ class PipelinedCommit:
                 await self._wait_until_durable([require_replicated(key) for key in read_keys(keys)])
                 self._layout.refuse_stale(request.peer, version)
                 return await self._store.tables.rows.write(*write)
-        raise InvalidArgument("a peer offered what is no write")
+        raise InvalidArgument("a peer sent a malformed write message")
 
     async def _wait_until_durable(self, keys: Sequence[bytes]) -> None:
         """Wait until the rows and the blocks that they reference are durable on this node.
@@ -150,7 +150,7 @@ class PipelinedCommit:
         Raises Unavailable or StorageFailed.
         """
         if self._waiting >= WAITING_MAX:
-            raise Unavailable("too many writes wait for their blocks")
+            raise Unavailable("too many writes are waiting for their blocks")
         store = self._store
         self._waiting += 1
         try:
@@ -161,7 +161,7 @@ class PipelinedCommit:
                     if table_of(key) == Table.BLOCK_REF:
                         await self._check_file(block_of(key))
         except TimeoutError as error:
-            raise Unavailable("the blocks of a write did not come") from error
+            raise Unavailable("the blocks of a write did not arrive") from error
         finally:
             self._waiting -= 1
 
@@ -169,4 +169,4 @@ class PipelinedCommit:
         # Once the lock is held, a file that was being written is durable.
         async with self._store.locks.hold(block):
             if not self._store.files.has(block):
-                raise Unavailable("a reference has come without its block")
+                raise Unavailable("a reference arrived without its block")

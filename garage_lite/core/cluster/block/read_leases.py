@@ -192,7 +192,7 @@ class ReadLeases:
             ):
                 self._grant((request.peer, name), seconds)
                 return
-        raise InvalidArgument("a peer asked for what is no lease")
+        raise InvalidArgument("a peer sent a malformed lease request")
 
     async def _on_release(self, request: RpcRequest) -> None:
         match request.payload:

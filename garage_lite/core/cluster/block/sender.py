@@ -88,7 +88,7 @@ class BlockSender:
         self.stragglers = Stragglers()
         self._windows: dict[NodeId, SendWindow] = defaultdict(SendWindow)
         self._background = TaskSet(
-            partial(log.debug, "a node was not told of references to blocks: %s")
+            partial(log.debug, "block references could not be sent to a node: %s")
         )
 
     def has_same_replicas(self, block: BlockHash, rows: Sequence[Change]) -> bool:
@@ -143,7 +143,7 @@ class BlockSender:
             except BaseException as error:
                 await _cancel_all(sends)
                 if isinstance(error, TimeoutError):
-                    raise Unavailable("a block was too long on its way") from error
+                    raise Unavailable("a block transfer timed out") from error
                 raise
         for sending, node in sends.items():
             on_done = partial(self._send_references_on_failure, node, references, rows)
@@ -254,7 +254,7 @@ class BlockSender:
                     window=window_for(stored.size),
                 )
         except TimeoutError as error:
-            raise Unavailable("a node stopped taking a block") from error
+            raise Unavailable("a node stopped receiving a block") from error
 
     async def _send_references_after(
         self, ready: asyncio.Event, lookup: Lookup, node: NodeId, references: Sequence[ReferenceRow]

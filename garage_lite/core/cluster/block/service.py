@@ -240,7 +240,7 @@ class BlockService:
                 block = _block(name)
                 references, rows = _references(sent, block), _companion_rows(companions)
             case _:
-                raise InvalidArgument("a peer sent what is no block")
+                raise InvalidArgument("a peer sent a malformed block message")
         if not (0 <= plain <= BLOCK_BYTES_MAX and 0 <= size <= STORED_BYTES_MAX):
             raise InvalidArgument("a peer sent a block that is too big")
         self._layout.refuse_stale(request.peer, version)
@@ -274,7 +274,7 @@ class BlockService:
                         await self._throttle.spend(len(piece))
                     extend_deadline(deadline, stall)
         except TimeoutError as error:
-            raise Unavailable("a block stopped coming") from error
+            raise Unavailable("a block transfer stalled") from error
         if left:
             raise BlockCorrupt("a block is not as long as announced")
         return pieces
@@ -284,7 +284,7 @@ class BlockService:
             case [int() as version, list() as sent, list() as companions, *_]:
                 self._layout.refuse_stale(request.peer, version)
                 return await self.add_references(_references(sent), _companion_rows(companions))
-        raise InvalidArgument("a peer sent what are no references")
+        raise InvalidArgument("a peer sent a malformed references message")
 
     # --- serving
 
@@ -293,7 +293,7 @@ class BlockService:
             case [bytes() as name, bool() as background, *_]:
                 block = _block(name)
             case _:
-                raise InvalidArgument("a peer asked for what is no block")
+                raise InvalidArgument("a peer sent a malformed block request")
         size = self._store.files.stored_size(block)
         if size is None:
             await self._store.queue_if_missing(block)
@@ -358,7 +358,7 @@ async def _run_to_completion(work: Coroutine[Any, Any, None]) -> None:
             except asyncio.CancelledError:
                 continue
         if not task.cancelled() and (error := task.exception()) is not None:
-            log.warning("a block that nobody waits for any more was not kept: %s", error)
+            log.warning("a block of a cancelled request was not stored: %s", error)
         raise
 
 
@@ -376,7 +376,7 @@ def split_into_pieces(stored: StoredBlock) -> Iterator[Buffer]:
 
 def _block(name: Any) -> BlockHash:
     if not isinstance(name, bytes) or len(name) != BLOCK_HASH_BYTES:
-        raise InvalidArgument("a peer named a block that can't be")
+        raise InvalidArgument("a peer sent an invalid block hash")
     return BlockHash(name)
 
 
@@ -399,12 +399,12 @@ def _references(sent: list[Any], block: BlockHash | None = None) -> list[Referen
             case [bytes() as key, bytes() as value, (bytes() | None) as page]:
                 reference = ReferenceRow(key, value, page)
             case _:
-                raise InvalidArgument("a peer sent what is no reference")
+                raise InvalidArgument("a peer sent a malformed reference message")
         fits = len(key) == _REF_KEY_BYTES and key.startswith(block_refs_prefix(block_of(key)))
         if not fits or (block is not None and reference.block != block):
-            raise InvalidArgument("a peer sent a row that is no reference to its block")
+            raise InvalidArgument("a peer sent a row that does not reference its block")
         if page is not None and (len(page) != _PAGE_KEY_BYTES or table_of(page) != Table.PAGE):
-            raise InvalidArgument("a peer named a page that can't be")
+            raise InvalidArgument("a peer sent an invalid page")
         BlockRef.decode(value)
         found.append(reference)
     return found

@@ -88,7 +88,7 @@ class LayoutGossip:
             node, ENDPOINT, payload, timeout=CALL_SECONDS, priority=URGENT
         )
         if response.payload is not None and not isinstance(response.payload, bytes):
-            raise InvalidArgument("a peer's answer is no layout")
+            raise InvalidArgument("a peer sent a malformed layout")
         return response.payload
 
     async def _on_exchange(self, request: RpcRequest) -> bytes | None:
@@ -116,7 +116,7 @@ class LayoutGossip:
             forked_peers.pop(node, None)
         except LayoutFork as fork:
             if fork.message not in forked_peers.values():
-                log.error("%s Met at node %s.", fork.message, node.hex()[:16])
+                log.error("%s Detected when contacting node %s.", fork.message, node.hex()[:16])
             forked_peers[node] = fork.message
             raise
 

@@ -248,8 +248,9 @@ class ClusterLayout:
         await self._edit(edit)
         if chosen != planned:
             raise InvalidArgument(
-                f"Layout version {number} was applied from another node at the same time, with"
-                " other changes. Look at it (layout show) and apply yours as the next version."
+                f"Layout version {number} was applied on another node at the same time, with "
+                "different changes. Review it with `garage-lite layout show`, then apply your "
+                "changes as the next version."
             )
         return statistics(planned, before)
 
@@ -288,9 +289,10 @@ class ClusterLayout:
         forks = self.history.forks(other)
         if forks:
             raise LayoutFork(
-                f"Two different cluster layouts were applied as version {forks[-1]}, and the nodes"
-                " of each refuse the other's. Save what only one side holds. Then apply a new"
-                " version, of its own nodes alone, on the side that is to stay: the others follow."
+                f"Two different cluster layouts were applied as version {forks[-1]}, and each "
+                "group of nodes rejects the other's. Back up any data that only one group holds. "
+                "Then, in the group that you want to keep, apply a new version with only that "
+                "group's nodes. The other nodes will adopt it."
             )
         await self._edit(lambda history, now_us: history.merge(other))
 
@@ -320,7 +322,7 @@ class ClusterLayout:
             return self._applied(staged, 1, now_us)[0]
 
         await self._edit(edit)
-        log.info("Made a layout for this node alone: zone dc1, capacity %d bytes.", capacity)
+        log.info("Created a single-node layout: zone dc1, capacity %d bytes.", capacity)
 
     async def _edit(self, edit: Edit) -> None:
         async with self._editing:
@@ -361,8 +363,8 @@ class ClusterLayout:
         ):
             if applied != configured:
                 log.warning(
-                    "The cluster layout has %s %d, the configuration %d: the next layout that is"
-                    " applied will have the configured one.",
+                    "The cluster layout has %s %d, but the configuration has %d. The next layout "
+                    "that is applied will use the configured value.",
                     what,
                     applied,
                     configured,

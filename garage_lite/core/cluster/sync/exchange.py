@@ -177,4 +177,4 @@ def _next(after: bytes, *reaches: bytes | None) -> bytes | None:
 
 
 def _malformed_response() -> StorageFailed:
-    return StorageFailed("a peer answered a sync with what is no answer")
+    return StorageFailed("a peer sent a malformed response to a sync")

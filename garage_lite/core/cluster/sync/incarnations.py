@@ -150,7 +150,7 @@ class PeerIncarnations:
                 await self._update_record(node, store, sequence, aware=False)
                 lost = await self._check_peer_record(node, memory)
             case _:
-                raise InvalidArgument("a peer answered a greeting with nonsense")
+                raise InvalidArgument("a peer sent a malformed handshake response")
         if lost and not aware:
             await self.exchange_hello(node)
 
@@ -164,7 +164,7 @@ class PeerIncarnations:
                 if await self._check_peer_record(request.peer, memory):
                     self.wake()
                 return response
-        raise InvalidArgument("a peer sent no greeting")
+        raise InvalidArgument("a peer sent a malformed handshake")
 
     def _own(self, node: NodeId) -> list[Any]:
         """Return this node's store id and the sequence number to compare with the record of `node`.
@@ -199,15 +199,17 @@ class PeerIncarnations:
             case None:
                 lost = False
             case _:
-                raise InvalidArgument("a peer sent no memory")
+                raise InvalidArgument("a peer sent a malformed incarnation record")
         if lost and node not in self._aware:
-            why = "it was away for too long" if missed else "its metadata is new or older"
+            why = "it was offline for too long" if missed else "its metadata is new or out of date"
             stale = missed or store == self._store.position[0]
             # Every peer reports the same loss when it first connects. Tombstones, however, may have
             # been collected since the recovery began.
             predates_startup = not missed and node not in self._checked
             if not (predates_startup and self._recovering.covers_earlier_loss(stale=stale)):
-                await self._recovering.begin(f"{why}, says node {node.hex()[:16]}", stale=stale)
+                await self._recovering.begin(
+                    f"{why}, according to node {node.hex()[:16]}", stale=stale
+                )
             self._aware.add(node)
         self._checked.add(node)
         self._recovering.confirm()

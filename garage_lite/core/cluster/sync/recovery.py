@@ -199,7 +199,9 @@ class RecoveryTracker:
         `stale` means that the store may also contain deleted rows.
         """
         async with self._changing:
-            log.warning("This node gets back what it may have lost from its peers: %s.", reason)
+            log.warning(
+                "This node is recovering possibly lost metadata from its peers: %s.", reason
+            )
             stale = stale or (self._progress is not None and self._progress.stale)
             # This takes effect at once, even if the write below fails.
             self._progress = RecoveryProgress(reason, stale)
@@ -254,7 +256,7 @@ class RecoveryTracker:
                 damage = "\n".join(self._store.status().damage)
                 await self._state.set(_DAMAGE, blake3(damage.encode()).digest())
             await self._state.set(_STATE, None)
-            log.info("This node has got back all rows that its peers have.")
+            log.info("This node has recovered all metadata from its peers.")
             self._progress = None
 
 

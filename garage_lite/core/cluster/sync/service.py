@@ -84,7 +84,7 @@ class SyncService:
                     [_compared(found.get(shard), one[2]), self._recovering.is_recovering(shard)]
                     for shard, one in zip(shards, requested, strict=True)
                 ]
-        raise InvalidArgument("a peer asked for what are no digests")
+        raise InvalidArgument("a peer sent a malformed digests request")
 
     async def _compute(self, shards: list[Shard]) -> dict[Shard, ShardDigest]:
         """Return the digests that are available within COMPUTE_SECONDS."""
@@ -117,7 +117,7 @@ class SyncService:
                 async with self._response_permits:
                     page = await self._digests.hashes(shard, wanted, after, up_to)
                 return [list(chain.from_iterable(page.by_key.items())), page.covered_to]
-        raise InvalidArgument("a peer asked for what are no hashes")
+        raise InvalidArgument("a peer sent a malformed hashes request")
 
     async def _on_rows(self, request: RpcRequest) -> list[Any]:
         match request.payload:
@@ -126,7 +126,7 @@ class SyncService:
                 rows, covered = self._rows(self._visible_shard(group, partition), keys)
                 self._counts.record_transfer(self._counts.sent, request.peer, rows)
                 return [rows, covered]
-        raise InvalidArgument("a peer asked for what are no rows")
+        raise InvalidArgument("a peer sent a malformed rows request")
 
     def _visible_shard(self, group: Any, partition: Any) -> Shard:
         shard = _parse_shard(group, partition)
@@ -139,7 +139,7 @@ class SyncService:
         size = covered = 0
         for key in keys:
             if not isinstance(key, bytes) or len(key) < 2 or shard_of(key) != shard:
-                raise InvalidArgument("a peer asked for what is no row of the place")
+                raise InvalidArgument("a peer sent a malformed row request")
             value = self._view.get(key)
             found = [] if value is None else list(with_inline([(key, value)], self._view.get))
             size += sum(map(size_of, found))
@@ -153,7 +153,7 @@ class SyncService:
 def _parse_shard(group: Any, partition: Any) -> Shard:
     if group in SHARDS and isinstance(partition, int) and 0 <= partition < 256:
         return SHARDS[group][partition]
-    raise InvalidArgument("a peer asked for what is no partition")
+    raise InvalidArgument("a peer sent a malformed partition request")
 
 
 def _compared(digest: ShardDigest | None, other: Any) -> bool | bytes | None:

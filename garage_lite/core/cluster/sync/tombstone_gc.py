@@ -63,7 +63,7 @@ class TombstoneCollector:
         waited = [node for node in owners if node not in dead]
         unreachable = [node for node in waited if not self._cluster.is_up(node)]
         if unreachable:
-            raise Unavailable(f"node {unreachable[0].hex()[:16]} is away")
+            raise Unavailable(f"node {unreachable[0].hex()[:16]} is offline")
         others = [node for node in waited if node != self._cluster.node]
         responses = await asyncio.gather(*(self._call(node, HOLD, dead, rows) for node in others))
         held = set(range(len(rows)))
@@ -110,7 +110,7 @@ class TombstoneCollector:
                     if self._peers.silent_ms(node) < DEAD_MS:
                         raise Unavailable(f"node {node.hex()[:16]} is not dead")
                 return nodes, [_tombstone(row) for row in rows]
-        raise InvalidArgument("a peer sent what are no tombstones")
+        raise InvalidArgument("a peer sent a malformed tombstones message")
 
 
 def _tombstone(row: Any) -> Row:
@@ -118,4 +118,4 @@ def _tombstone(row: Any) -> Row:
         case [bytes() as key, bytes() as value] if len(key) > 2:
             if shard_of(key) is not None and is_tombstone_row(key, value):
                 return key, value
-    raise InvalidArgument("a peer sent what is no tombstone")
+    raise InvalidArgument("a peer sent a malformed tombstone message")

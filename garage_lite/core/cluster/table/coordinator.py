@@ -77,7 +77,7 @@ U = TypeVar("U")
 
 
 class _Conflict(Exception):
-    """Another write came between a decision and its write."""
+    """A concurrent write changed the row first."""
 
 
 class TableCoordinator:

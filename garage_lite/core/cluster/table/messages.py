@@ -37,7 +37,7 @@ def read_changes(sent: list[Any]) -> list[Change]:
             case [bytes() as key]:
                 found.append(Removal(require_replicated(key)))
             case _:
-                raise InvalidArgument("a peer sent what is no row")
+                raise InvalidArgument("a peer sent a malformed row message")
     return found
 
 
@@ -62,7 +62,7 @@ def read_delimiter(sent: Any) -> Delimiter:
     match sent:
         case [int() as prefix_bytes, bytes() as delimiter, bool() as versions] if delimiter:
             return Delimiter(prefix_bytes, delimiter, versions)
-    raise InvalidArgument("a peer asked to fold by nothing")
+    raise InvalidArgument("a peer sent a malformed listing delimiter")
 
 
 def pack_gaps(response: ReadResponse) -> list[tuple[int, int]]:
@@ -79,7 +79,7 @@ def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[SkippedRange, ...
             case [int() as index, int() as common] if 0 <= index < len(keys) and common > 0:
                 found.append(SkippedRange(keys[index], common))
             case _:
-                raise StorageFailed("a peer left out what it does not name")
+                raise StorageFailed("a peer sent a malformed skipped range")
     return tuple(found)
 
 
@@ -129,17 +129,17 @@ def read_segments(sent: Any) -> tuple[Segment, ...]:
 def read_keys(sent: list[Any]) -> list[bytes]:
     if all(isinstance(key, bytes) for key in sent):
         return sent
-    raise InvalidArgument("a peer asked for what is no row")
+    raise InvalidArgument("a peer sent a malformed row request")
 
 
 def object_key(key: bytes) -> bytes:
     if not is_in_table(Table.OBJECT, key) or len(key) <= 2 + TIMESTAMP_BYTES:
-        raise InvalidArgument("a peer asked for what is no object")
+        raise InvalidArgument("a peer sent a malformed object request")
     return key
 
 
 def require_replicated(key: bytes) -> bytes:
     """Return `key`, or raise InvalidArgument if peers may not access it."""
     if len(key) < 2 or is_local(key):
-        raise InvalidArgument("a peer asked for a row that is none of its business")
+        raise InvalidArgument("a peer asked for a row that it may not read")
     return key

@@ -351,7 +351,7 @@ class PaxosAcceptorService:
                     read_preconditions(checks),
                 )
                 return list(response) if isinstance(response, Ballot) else pack_promised(response)
-        raise InvalidArgument("a peer sent what is no prepare")
+        raise InvalidArgument("a peer sent a malformed prepare message")
 
     async def _on_accept(self, request: RpcRequest) -> list[Any]:
         match request.payload:
@@ -374,7 +374,7 @@ class PaxosAcceptorService:
                 )
                 refused = await self.accept(register, accept, read_preconditions(checks))
                 return [] if refused is None else list(refused)
-        raise InvalidArgument("a peer sent what is no accept")
+        raise InvalidArgument("a peer sent a malformed accept message")
 
     async def _on_forget(self, request: RpcRequest) -> list[Any] | None:
         match request.payload:
@@ -385,7 +385,7 @@ class PaxosAcceptorService:
                     return None
                 promised = self.promised(_register(register))
                 return None if promised is None else list(promised)
-        raise InvalidArgument("a peer sent what is nothing to forget")
+        raise InvalidArgument("a peer sent a malformed forget message")
 
     async def _on_left(self, request: RpcRequest) -> list[bytes]:
         match request.payload:
@@ -393,7 +393,7 @@ class PaxosAcceptorService:
                 self._rows.layout.refuse_stale(request.peer, version)
                 start = bytes((Table.UNDECIDED, partition))
                 return sorted(self.undecided_registers(start, after_prefix(start)))
-        raise InvalidArgument("a peer asked for what is no partition")
+        raise InvalidArgument("a peer sent a malformed partition request")
 
     async def _on_learn(self, request: RpcRequest) -> None:
         match request.payload:
@@ -401,7 +401,7 @@ class PaxosAcceptorService:
                 self._rows.layout.refuse_stale(request.peer, version)
                 await self.learn(_register(register), _chosen(chosen))
                 return
-        raise InvalidArgument("a peer sent what is nothing to learn")
+        raise InvalidArgument("a peer sent a malformed learn message")
 
 
 def _floor_row(register: bytes) -> bytes:
@@ -481,7 +481,7 @@ def read_promised(register: bytes, packed: Any) -> Promised | Ballot:
                 forgot,
             )
             return Promised(promise, covered_to)
-    raise InvalidArgument("a peer answered what is no promise")
+    raise InvalidArgument("a peer sent a malformed promise response")
 
 
 def pack_chosen(chosen: Chosen) -> list[Any]:
@@ -492,21 +492,21 @@ def read_ballot(packed: Any) -> Ballot:
     match packed:
         case [int() as clock, bytes() as node, *_]:
             return Ballot(clock, node)
-    raise InvalidArgument("a peer sent what is no ballot")
+    raise InvalidArgument("a peer sent a malformed ballot message")
 
 
 def read_registers(packed: Any) -> list[bytes]:
     """Parse a list of registers. Raises InvalidArgument."""
     if isinstance(packed, list) and all(isinstance(one, bytes) for one in packed):
         return [_register(one) for one in packed]
-    raise InvalidArgument("a peer answered what are no registers")
+    raise InvalidArgument("a peer sent a malformed registers response")
 
 
 def _register(key: bytes) -> bytes:
     is_object = is_in_table(Table.OBJECT, key) and key.endswith(KEY_END) and len(key) > 36
     if is_object or (key.startswith(catalog_row(Table.ALIAS, b"")) and len(key) > 2):
         return key
-    raise InvalidArgument("a peer spoke of what is no register")
+    raise InvalidArgument("a peer named an invalid register")
 
 
 def _rows(sent: Sequence[Any]) -> Rows:
@@ -518,7 +518,7 @@ def _rows(sent: Sequence[Any]) -> Rows:
             ) > 2 and not is_local(key):
                 rows.append((key, value))
             case _:
-                raise InvalidArgument("a peer sent what is no row")
+                raise InvalidArgument("a peer sent a malformed row message")
     return tuple(rows)
 
 
@@ -526,11 +526,11 @@ def _proposal(register: bytes, packed: Any) -> Proposal:
     try:
         proposal = unpack_proposal(packed)
     except (ValueError, TypeError) as error:
-        raise InvalidArgument("a peer sent what is no proposal") from error
+        raise InvalidArgument("a peer sent a malformed proposal message") from error
     rows = _rows(proposal.rows)
     read_preconditions([list(condition) for condition in proposal.conditions])
     if proposal.conditions and not rows:
-        raise InvalidArgument("a peer proposed nothing on conditions")
+        raise InvalidArgument("a peer sent conditions without a proposal")
     if rows and not rows[0][0].startswith(register):
         raise InvalidArgument("a peer proposed a row of another register")
     return proposal
@@ -542,7 +542,7 @@ def _chosen(packed: list[Any]) -> Chosen:
             isinstance(name, bytes) for name in names
         ):
             return Chosen(read_ballot(ballot), _rows(rows), tuple(names))
-    raise InvalidArgument("a peer sent what is nothing chosen")
+    raise InvalidArgument("a peer sent a malformed chosen value")
 
 
 def _notes(packed: list[Any]) -> Mapping[bytes, int]:
@@ -552,5 +552,5 @@ def _notes(packed: list[Any]) -> Mapping[bytes, int]:
             case [bytes() as name, int() as clock]:
                 notes[name] = clock
             case _:
-                raise InvalidArgument("a peer sent what is no note")
+                raise InvalidArgument("a peer sent a malformed note message")
     return notes

@@ -200,7 +200,7 @@ class Proposer:
     ) -> QuorumRound:
         sets = self.sets()
         if not sets:
-            raise QuorumNotReached("no cluster layout was applied yet")
+            raise QuorumNotReached("no cluster layout has been applied yet")
         loop = asyncio.get_running_loop()
         began = loop.time()
         outcome = await self._calls.write(
@@ -251,7 +251,9 @@ class Proposer:
         )
 
     def _outcome_unknown(self) -> Exception:
-        return Unavailable("It is unknown whether this took effect. Look, then retry.")
+        return Unavailable(
+            "It is unknown whether this took effect. Check the result before you retry."
+        )
 
 
 def voters(lookup: Lookup, register: bytes) -> Sequence[NodeSet]:

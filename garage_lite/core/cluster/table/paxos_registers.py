@@ -135,7 +135,8 @@ class PaxosRegisters:
         """
         if not self.linearizable:
             raise NotImplementedHere(
-                "Conditional writes need consistency_mode = consistent: two could win otherwise."
+                "Conditional writes require consistency_mode = consistent. Otherwise two "
+                "conflicting writes could both succeed."
             )
         return await self._run(
             register,
@@ -221,7 +222,7 @@ class PaxosRegisters:
             ballot = Ballot(await self._stamp(0), self._cluster.node)
             promised = await proposer.prepare_at(node, Prepare(ballot, None))
             if isinstance(promised, Ballot):
-                raise Unavailable("others keep changing this: try again")
+                raise Unavailable("too many concurrent changes; try again")
             await self._service.take_over(register, ballot, promised.promise)
 
     async def settle_all_undecided(self) -> None:
@@ -361,7 +362,7 @@ class PaxosRegisters:
 
     async def _pause(self, attempt: int, until: float, proposer: Proposer) -> None:
         if asyncio.get_running_loop().time() > until:
-            raise proposer.last_error or Unavailable("others keep changing this: try again")
+            raise proposer.last_error or Unavailable("too many concurrent changes; try again")
         usual = max(proposer.phase_seconds(), _PAUSE_SECONDS_MIN)
         longest = min(usual * 2 ** min(attempt, 10), _PAUSE_SECONDS_MAX)
         part = int.from_bytes(self._entropy.token(4), "big") / 2**32

@@ -154,7 +154,7 @@ class QuorumRows:
     async def _write_at(self, node: NodeId, payload: list[Any]) -> None:
         reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
         if not isinstance(reply.payload, list):
-            raise StorageFailed("a peer answered a write with what is no answer")
+            raise StorageFailed("a peer sent a malformed response to a write")
 
     # --- reading
 
@@ -213,7 +213,7 @@ class QuorumRows:
                 return ReadResponse(
                     rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys), segments
                 )
-        raise StorageFailed("a peer answered a read with what is no answer")
+        raise StorageFailed("a peer sent a malformed response to a read")
 
     async def read(
         self,

@@ -382,7 +382,7 @@ class QuorumTables:
         Return the updated number of tries.
         """
         if tries == _SETTLE_TRIES_MAX:
-            raise QuorumNotReached("a conditional write stays undecided")
+            raise QuorumNotReached("a conditional write is still undecided")
         await asyncio.gather(*(self.registers.settle(register, replicas) for register in registers))
         return tries + 1
 
@@ -431,7 +431,7 @@ def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:
 def _readers(lookup: Lookup, key: bytes) -> NodeSet:
     readers = lookup.read_set(partition_of_row(key), data=is_placed_with_blocks(key))
     if readers is None:
-        raise QuorumNotReached("no cluster layout was applied yet")
+        raise QuorumNotReached("no cluster layout has been applied yet")
     return readers
 
 

@@ -342,7 +342,7 @@ class RowService:
             case [int() as version, list() as keys, int() as elapsed_us, *_] if elapsed_us >= 0:
                 self.layout.refuse_stale(request.peer, version)
                 return self.was_first(map(object_key, read_keys(keys)), elapsed_us)
-        raise InvalidArgument("a peer asked for what are no objects")
+        raise InvalidArgument("a peer sent a malformed objects request")
 
     async def _on_write(self, request: RpcRequest) -> list[LateRow]:
         match request.payload:
@@ -352,7 +352,7 @@ class RowService:
                 if flags & 7 == WriteFlags.MERGE:
                     self.counts.record_transfer(self.counts.received, request.peer, rows)
                 return await self.write(rows, read_preconditions(checks), flags)
-        raise InvalidArgument("a peer sent what is no write")
+        raise InvalidArgument("a peer sent a malformed write message")
 
     def _refuse_moved(self, key: bytes) -> None:
         """Raise StaleLayout if no active layout version assigns the row to this node.
@@ -364,7 +364,7 @@ class RowService:
         if is_catalog(key) or not lookup.ready:
             return
         if not lookup.holds(self.layout.node, partition_of_row(key), data=data):
-            raise StaleLayout("these rows are held elsewhere")
+            raise StaleLayout("these rows are stored on other nodes")
 
     # --- reading
 
@@ -416,7 +416,7 @@ class RowService:
             ] if prefetch in _PREFETCH_MODES:
                 wanted = None if named is None else read_keys(named)
                 return self._versions(prefix, wanted, down_to, Prefetch(prefetch))
-        raise InvalidArgument("a peer asked what is no question")
+        raise InvalidArgument("a peer sent a malformed query")
 
     def readable(self, key: bytes) -> bytes:
         """Return `key`, or raise Recovering if rows of its shard may be missing here."""
@@ -437,7 +437,7 @@ class RowService:
     ) -> ReadResponse:
         self.readable(start)
         if fold is not None and table_of(start) not in LISTABLE_TABLES:
-            raise InvalidArgument("a peer asked to fold what has no names")
+            raise InvalidArgument("a peer sent a delimiter for a table without names")
         if not more or not isinstance(more[0], list | tuple):
             return await self._replica.ranges.read(start, end, fold, most)
         request = read_summary_request(more[0], start, end)
@@ -475,7 +475,7 @@ class RowService:
                 summary = None if response.segments is None else pack_segments(response.segments)
                 covered_to = response.covered_to
                 return [flat, covered_to, response.undecided, response.inline, gaps, summary]
-        raise InvalidArgument("a peer asked what is no question")
+        raise InvalidArgument("a peer sent a malformed query")
 
 
 _NEED_COMPLETE_ROWS: Final = (

@@ -282,7 +282,7 @@ class SettingsLease:
                 self._lease.granted(node, requested_us)
                 self._update_expiry()
                 return
-        raise StorageFailed("a peer answered with what is no lease")
+        raise StorageFailed("a peer sent a malformed lease response")
 
     async def _fetch_all(self, node: NodeId, lookup: Lookup) -> None:
         start, end = _SETTINGS
@@ -324,7 +324,7 @@ class SettingsLease:
             case [int() as version, [bytes() as run, int() as number], *_]:
                 pass
             case _:
-                raise InvalidArgument("a peer asked for what is no lease")
+                raise InvalidArgument("a peer sent a malformed lease request")
         self._layout.refuse_stale(request.peer, version)
         if not await self._rows.can_serve_soon(_SETTINGS[0]):
             raise Recovering
@@ -389,7 +389,7 @@ class SettingsLease:
         match reply.payload:
             case [int() as anybody, dict() as named, *_] if _are_times(named):
                 return Outstanding(anybody, named)
-        raise StorageFailed("a peer answered a change of settings with what is no answer")
+        raise StorageFailed("a peer sent a malformed response to a change of settings")
 
     async def _on_applied(self, request: RpcRequest) -> list[Any]:
         match request.payload:
@@ -398,7 +398,7 @@ class SettingsLease:
                 await self._rows.write(_parse_catalog_rows(rows), (), _FLAGS)
                 outstanding = self._grants.outstanding(self._clock.monotonic_us())
                 return [outstanding.anybody, dict(outstanding.named)]
-        raise InvalidArgument("a peer sent what is no change of settings")
+        raise InvalidArgument("a peer sent a malformed change of settings message")
 
 
 def _parse_catalog_rows(rows: Iterable[Any]) -> list[Update]:
@@ -409,7 +409,7 @@ def _parse_catalog_rows(rows: Iterable[Any]) -> list[Update]:
             case [bytes() as key, bytes() as value] if len(key) > 1 and is_catalog(key):
                 found.append(Update(key, value))
             case _:
-                raise StorageFailed("a peer sent what is no row of settings")
+                raise StorageFailed("a peer sent a malformed row of settings message")
     return found
 
 

@@ -82,7 +82,7 @@ class CorruptCopy(BlockCorrupt):
 
     def __init__(self, copy: BlockCopy) -> None:
         what = copy.path if copy.location is None else f"{copy.name.block.hex()} in {copy.path}"
-        super().__init__(f"{what} does not match its name")
+        super().__init__(f"{what} does not match its hash")
         self.copy = copy
 
 
@@ -314,7 +314,7 @@ class BlockIo:
         try:
             self._files.remove(temporary)
         except OSError as error:
-            log.warning("%s stays until the next start: %s", temporary, error.strerror)
+            log.warning("%s can't be removed until the next start: %s", temporary, error.strerror)
 
     def _unsynced(self, directory: BlockDirectory, block: BlockHash, stored: int) -> UnsyncedChange:
         leaf = leaf_of(block)
@@ -344,7 +344,7 @@ class BlockIo:
         """Raise DiskFull if every directory that takes blocks is full."""
         usable = [each for each in self.directories.values() if each.writable and each.mounted()]
         if usable and not any(each.has_room(0) for each in usable):
-            raise DiskFull(f"disk full: {usable[0].path} has less than its reserve left")
+            raise DiskFull(f"disk full: {usable[0].path} has only its reserved space left")
 
     def is_low(self) -> bool:
         """Return whether a directory that takes blocks is short of space."""
@@ -361,14 +361,14 @@ class BlockIo:
             if directory.failed is not None:
                 broken = directory.failed
             elif not directory.mounted():
-                broken = f"the data of {directory.path} has gone; is its disk mounted?"
+                broken = f"the data of {directory.path} is missing; is its disk mounted?"
             elif directory.has_room(size):
                 return directory
             else:
                 full = directory
         if full is not None:
-            raise DiskFull(f"disk full: {full.path} has less than its reserve left")
-        raise StorageFailed(broken or "no data directory takes blocks")
+            raise DiskFull(f"disk full: {full.path} has only its reserved space left")
+        raise StorageFailed(broken or "no data directory is writable")
 
     def _compressed(self, parts: Sequence[Buffer], size: int) -> list[bytes] | None:
         if self._level is None:

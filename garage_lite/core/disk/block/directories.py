@@ -101,7 +101,7 @@ class BlockDirectory:
     def check_mounted(self) -> None:
         """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
         if not self.mounted():
-            raise StorageFailed(f"the data of {self.path} has gone; is its disk mounted?")
+            raise StorageFailed(f"the data of {self.path} is missing; is its disk mounted?")
 
     def allow_packs(self) -> None:
         """Raise the marker's format durably. Raises OSError or StorageFailed."""
@@ -356,12 +356,12 @@ def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
     except OSError as error:
         if error.errno in _NOT_ALLOWED:
             advice = (
-                "give the user who runs the node that right, or mark the directory read_only"
+                "give the node's user that permission, or mark the directory read_only"
                 if operation == "written to"
-                else "give the user who runs the node that right"
+                else "give the node's user that permission"
             )
         elif error.errno == errno.ENOSPC:
-            advice = "its disk is full: make some room"
+            advice = "its disk is full; free some space"
         else:
             advice = "check its disk"
         raise DataDirError(f"{path} can't be {operation} ({error.strerror}): {advice}") from error

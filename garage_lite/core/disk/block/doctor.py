@@ -147,13 +147,13 @@ class BlockCheck:
     ) -> bool:
         """Check one file, and return whether the running node should resync its block."""
         if name.corrupted:
-            self._findings.note("block file", path, "set aside before: it was corrupt")
+            self._findings.note("block file", path, "quarantined earlier because it was corrupt")
             return not self.has(name.block)
         if verify and not self._is_good(path, name):
             return True
         if needed(name.block):
             return False
-        self._findings.note("block file", path, "nothing uses it: the node removes it in time")
+        self._findings.note("block file", path, "it is unused, and the node will remove it")
         return True
 
     def _is_good(self, path: str, name: BlockName) -> bool:
@@ -164,7 +164,7 @@ class BlockCheck:
         except OSError as error:
             self._findings.damage("block file", path, f"it can't be read: {error}")
         except BlockCorrupt:
-            self._findings.damage("block file", path, "it does not hold what its name says")
+            self._findings.damage("block file", path, "its content does not match its hash")
         else:
             return True
         if len(self.corrupt) < CORRUPT_MAX:
@@ -185,9 +185,11 @@ class BlockCheck:
                 for text in self._files.names(leaf):
                     name = parse_name(text)
                     if name is None:
-                        self._findings.note("block file", f"{leaf}/{text}", "it is no block's")
+                        self._findings.note(
+                            "block file", f"{leaf}/{text}", "it is not a block file"
+                        )
                     elif leaf_of(name.block) != first + last:
-                        self._findings.damage("block file", f"{leaf}/{text}", "in a wrong folder")
+                        self._findings.damage("block file", f"{leaf}/{text}", "in the wrong folder")
                     else:
                         yield f"{leaf}/{text}", name
 
@@ -211,7 +213,7 @@ class BlockCheck:
             target = name._replace(corrupted=True).file_name()
             self._files.rename(path, f"{directory}/{target}")
             self._files.sync_directory(directory)
-            done.append(f"{path} was set aside as {target}")
+            done.append(f"{path} was quarantined as {target}")
         return done
 
 

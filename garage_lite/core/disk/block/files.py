@@ -429,10 +429,12 @@ class BlockFiles:
                 continue
             except NodeError as error:
                 if bad:
-                    raise BlockCorrupt(f"block {block.hex()} was corrupt; set aside") from error
+                    raise BlockCorrupt(
+                        f"block {block.hex()} was corrupt and has been quarantined"
+                    ) from error
                 await self._note_unreadable(block, error)
                 raise
-        raise BlockCorrupt(f"block {block.hex()} can't be read the same way twice")
+        raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
     @property
     def disk_read_bytes(self) -> int:
@@ -450,7 +452,7 @@ class BlockFiles:
         try:
             return block not in self._unreadable and bool(self._io.copies(block))
         except OSError as error:
-            raise storage_error(error, f"block {block.hex()} can't be looked for") from error
+            raise storage_error(error, f"block {block.hex()} can't be looked up") from error
 
     async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
         """Return the blocks for which `has` is false, without blocking the event loop. Raises
@@ -470,7 +472,7 @@ class BlockFiles:
         try:
             return next((self._files.file_size(copy.path) for copy in self._io.copies(block)), None)
         except OSError as error:
-            raise storage_error(error, f"block {block.hex()} can't be looked for") from error
+            raise storage_error(error, f"block {block.hex()} can't be looked up") from error
 
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every file of this block, except those in read-only directories.
@@ -579,7 +581,7 @@ class BlockFiles:
                 done = await self._write(partial(self._io.remove, copy), "not removed")
                 await self._sync_changes([done])
                 return FileCheckResult.HEALED
-            restored = await self._write(partial(self._io.restore, copy), "not taken back")
+            restored = await self._write(partial(self._io.restore, copy), "not restored")
         return FileCheckResult.HEALED if restored else FileCheckResult.QUARANTINED
 
     def home(self, block: BlockHash) -> BlockDirectory:
@@ -600,7 +602,9 @@ class BlockFiles:
             return False
         try:
             async with self._busy.hold(copy.name.block):
-                moved = await self._write(partial(self._move, copy, home), f"{copy.path} stays")
+                moved = await self._write(
+                    partial(self._move, copy, home), f"{copy.path} could not be removed"
+                )
                 if isinstance(moved, bool):
                     return moved
                 await self._sync_changes([moved])
@@ -641,7 +645,9 @@ class BlockFiles:
                 for directory in self.directories
             ]
         except OSError as error:
-            raise storage_error(error, "a data directory can't be asked for its room") from error
+            raise storage_error(
+                error, "the free space of a data directory can't be read"
+            ) from error
         return directories, replace(self.counts)
 
     # --- internals
@@ -652,11 +658,11 @@ class BlockFiles:
         self.small_cache.drop(copy.name.block)
         async with self._busy.hold(copy.name.block):
             quarantined = await self._write(
-                partial(self._io.quarantine, copy), f"{copy.path} stays"
+                partial(self._io.quarantine, copy), f"{copy.path} could not be removed"
             )
         if quarantined:
             self.counts.corrupted += 1
-            log.error("%s does not match its name; it was set aside as .corrupted", copy.path)
+            log.error("%s does not match its hash; it was renamed to .corrupted", copy.path)
             if self.on_corrupt is not None:
                 await self._report_corrupt(copy.name.block)
         return quarantined
@@ -682,7 +688,7 @@ class BlockFiles:
         try:
             await self.on_corrupt(block)
         except NodeError as error:
-            log.error("block %s could not be queued for healing: %s", block.hex(), error.message)
+            log.error("block %s could not be queued for repair: %s", block.hex(), error.message)
 
     async def _sync_changes(self, changes: Iterable[UnsyncedChange]) -> None:
         """Sync the changed directories. A data directory whose sync fails accepts no more
@@ -696,7 +702,7 @@ class BlockFiles:
                 await self._sync_change(change)
             except OSError as error:
                 change.directory.failed = f"{change.directory.path} failed: {error.strerror}"
-                log.error("%s; it takes no more blocks", change.directory.failed)
+                log.error("%s; no more blocks are written to it", change.directory.failed)
                 raise storage_error(
                     error, f"{change.directory.path} could not be synced"
                 ) from error

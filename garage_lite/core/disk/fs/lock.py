@@ -32,8 +32,8 @@ def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise DataDirError(
-                f"another node is running on {directory}: stop it first, or give this one a"
-                " metadata_dir of its own"
+                f"another node is running on {directory}: stop it first, or give this one its own "
+                "metadata_dir"
             ) from None
         yield
 

@@ -222,7 +222,7 @@ class Compactor:
                 return
             except Exception as error:
                 if not isinstance(error, OSError):
-                    _log.exception("the metadata store stops writing")
+                    _log.exception("the metadata store no longer accepts writes")
                 worked = self._failed(error)
             if not worked:
                 await self._work.wait()
@@ -306,7 +306,7 @@ class Compactor:
     def _set_disk_full(self, *, short: bool) -> None:
         """Record whether the disk is full, and if so schedule another check."""
         if short and not self.disk_full:
-            _log.error("the disk of the metadata is full")
+            _log.error("the metadata disk is full")
         if short and not self._was_short:
             self.reclaimer.check_soon()
         self._was_short = short
@@ -493,7 +493,7 @@ class Compactor:
         live_files.files.sync_directory(live_files.directory)
         opened = SSTableFile(live_files.files, live_files.directory, number)
         if opened.damage:
-            raise OSError(errno.EIO, f"what was just written can't be read: {opened.damage}")
+            raise OSError(errno.EIO, f"a newly written segment can't be read: {opened.damage}")
         entry = SSTableEntry(
             number, run, tier, builder.rows, builder.size, builder.first, builder.last
         )

@@ -183,7 +183,7 @@ def examine(
         ]
     found.next_number = _next_number(names, manifest)
     for line in manifest.damage:
-        findings.note("manifest", f"{directory}/{MANIFEST}", f"known before: {line}")
+        findings.note("manifest", f"{directory}/{MANIFEST}", f"previously recorded: {line}")
     _replay(found, names, findings)
     for entry in found.manifest.sstables:
         _check_sstable(found, entry, names, findings)
@@ -215,7 +215,9 @@ def _manifest(
                 corrected = correct_bit_flip(data)
                 if corrected is not None:
                     manifest = decode_manifest(corrected)
-                    findings.damage("manifest", path, "one bit of it has flipped; it can be mended")
+                    findings.damage(
+                        "manifest", path, "it has a single-bit error, which can be repaired"
+                    )
                     return manifest, True
         except (OSError, StorageFailed, ValueError, TypeError, LookupError) as error:
             findings.damage("manifest", path, f"it can't be read ({error})")
@@ -227,7 +229,9 @@ def _manifest(
     ):
         findings.damage("manifest", path, "it is missing")
     elif any(name != MANIFEST_NEW for name in names):
-        raise DataDirError(f"{directory} holds files but no metadata: it is no metadata directory")
+        raise DataDirError(
+            f"{directory} holds files but no metadata: it is not a metadata directory"
+        )
     else:
         return LsmManifest(new_id), False
     return _rebuild_manifest(files, directory, names, new_id), True
@@ -298,7 +302,7 @@ def _replay_one(
             damage.append(f"records {missing} are missing")
         found.sequence = max(found.sequence, record.sequence)
         if not _apply(found, record.kind, record.rows):
-            damage.append(f"record {record.sequence} holds what are no rows")
+            damage.append(f"record {record.sequence} contains malformed rows")
     if reader.damage:
         return [*damage, reader.damage]
     # A WAL file has its full size before its first record is written. A snapshot's copy and a file
@@ -370,7 +374,7 @@ def _check_sstable(
     footer = check.footer
     known = (entry.rows, entry.first, entry.last)
     if footer is not None and (footer.rows, footer.first, footer.last) != known:
-        problems.append("it is not the segment that the manifest names")
+        problems.append("it is not the segment that the manifest lists")
     if not problems:
         return
     if check.rows_found == entry.rows:
@@ -387,7 +391,7 @@ def _check_sstable(
     if lost:
         found.lost[entry.number] = f"{path}: {summary}"
     elif check.gaps or (footer is not None and (footer.first, footer.last) != known[1:]):
-        found.lost[entry.number] = f"{path}: it has other rows than the manifest names"
+        found.lost[entry.number] = f"{path}: its rows differ from those in the manifest"
 
 
 def _report_leftovers(found: ExaminedStore, names: list[str], findings: Findings) -> None:
@@ -396,6 +400,8 @@ def _report_leftovers(found: ExaminedStore, names: list[str], findings: Findings
         number = parse_file_number(name, SSTABLE_PREFIX)
         where = f"{found.directory}/{name}"
         if name == MANIFEST_NEW or (number is not None and number not in live):
-            findings.note("leftover", where, "no manifest names it: the next start removes it")
+            findings.note(
+                "leftover", where, "it is not in the manifest and will be removed at the next start"
+            )
         elif name.endswith(DAMAGED_SUFFIX):
-            findings.note("leftover", where, "set aside before, as it was damaged")
+            findings.note("leftover", where, "quarantined earlier because it was damaged")

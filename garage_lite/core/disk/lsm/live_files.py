@@ -174,4 +174,4 @@ class LiveFiles:
             try:
                 self.files.remove(path)
             except OSError as error:
-                _log.warning("%s stays until the next start: %s", path, error)
+                _log.warning("%s can't be removed until the next start: %s", path, error)

@@ -104,9 +104,9 @@ def _read_manifest(files: Files, directory: str, new_id: bytes) -> LsmManifest:
     unexpected = [n for n in files.names(directory) if n != MANIFEST_NEW]
     if unexpected:
         raise DataDirError(
-            f"{directory} holds files but no metadata manifest (for example {unexpected[0]}): it is"
-            " not a metadata directory, or its manifest was lost. Name an empty directory, or"
-            " restore a snapshot"
+            f"{directory} holds files but no metadata manifest (for example {unexpected[0]}): it "
+            "is not a metadata directory, or its manifest was lost. Use an empty directory, or "
+            "restore a snapshot"
         )
     manifest = LsmManifest(new_id)
     write_manifest(files, directory, manifest)

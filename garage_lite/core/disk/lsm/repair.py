@@ -136,7 +136,7 @@ def _repair(
             files.remove(f"{directory}/{name}")
         else:
             files.rename(f"{directory}/{name}", _quarantine_path(directory, name))
-        done.append(f"{name} was set aside in {directory}/{QUARANTINE_DIRECTORY}")
+        done.append(f"{name} was moved to {directory}/{QUARANTINE_DIRECTORY}")
     if bad:
         files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
         files.sync_directory(directory)
@@ -145,7 +145,7 @@ def _repair(
 
 def _describe_replacement(entry: SSTableEntry, made: SSTableEntry | None) -> str:
     kept = 0 if made is None else made.rows
-    return f"{kept} rows of segment {entry.number:016x} that count were written to a new one"
+    return f"{kept} valid rows of segment {entry.number:016x} were written to a new segment"
 
 
 def _write_replacement(
@@ -166,7 +166,7 @@ def _write_replacement(
     opened = SSTableFile(files, directory, number)
     opened.close()
     if opened.damage:
-        raise OSError(errno.EIO, f"what was just written can't be read: {opened.damage}")
+        raise OSError(errno.EIO, f"a newly written segment can't be read: {opened.damage}")
     return replace(
         model,
         number=number,

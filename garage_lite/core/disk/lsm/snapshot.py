@@ -49,7 +49,7 @@ def take_snapshot(
     the partial snapshot.
     """
     if files.exists(target) and files.names(target):
-        raise DataDirError(f"{target} is there already")
+        raise DataDirError(f"{target} already exists")
     make_directory_durably(files, target)
     try:
         for entry in manifest.sstables:

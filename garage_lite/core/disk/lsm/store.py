@@ -70,7 +70,7 @@ class PendingRecord:
             try:
                 self.then()
             except Exception:  # one failing callback must not affect the others
-                _queue_log.exception("a change of the metadata could not be told")
+                _queue_log.exception("a metadata change listener failed")
         if not self.future.done():
             self.future.set_result(None)
 
@@ -566,7 +566,10 @@ class MetadataStore:
         """
         path = f"{parent or self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
-            raise DataDirError(f"a snapshot can't be named {name!r}: letters, digits, . _ - only")
+            raise DataDirError(
+                f"a snapshot can't be named {name!r}: use only letters, digits, dots, underscores "
+                "and hyphens"
+            )
         if not self._failed:
             await self.commit([], reserve=True)
         async with self._live_files.lock:

@@ -200,7 +200,7 @@ class PackAppender:
             try:
                 pack.file = self._reopen(pack)
             except OSError as error:
-                log.warning("The pack %s takes no more blocks: %s", pack.id.hex(), error)
+                log.warning("No more blocks are written to the pack %s: %s", pack.id.hex(), error)
                 self.retire(pack)
                 pack = None
             else:
@@ -281,7 +281,7 @@ class PackAppender:
                 with closing(pack.file):
                     pack.file.truncate(pack.synced)
             except OSError as second:
-                log.warning("The pack %s could not be cut back: %s", pack.id.hex(), second)
+                log.warning("The pack %s could not be truncated: %s", pack.id.hex(), second)
         pack.file = None
 
     def _limit_cache(self, pack: OpenPack) -> None:

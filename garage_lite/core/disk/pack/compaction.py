@@ -236,7 +236,7 @@ class PackCompaction:
         await self._quarantine(self._io.copy_of(record))
         current = self._index.location(record.block)
         if current is not None and current[:2] == record.location[:2] and not current.quarantined:
-            raise StorageFailed(f"block {record.block.hex()} can't be read the same way twice")
+            raise StorageFailed(f"block {record.block.hex()} returns different data on each read")
 
     def _read(self, records: Sequence[Record]) -> list[_Read]:
         """Read records, even corrupt ones. Blocks."""

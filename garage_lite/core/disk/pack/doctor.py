@@ -162,7 +162,9 @@ class PackCheck:
             self._report_index(at.pack, f"the pack is too short for {name}")
             return
         if at.quarantined:
-            self._findings.note("block file", path, f"{name} was set aside before: it was corrupt")
+            self._findings.note(
+                "block file", path, f"{name} was quarantined earlier because it was corrupt"
+            )
             self._resync(block)
             return
         has_header, may_be_hole = _probe(file, record)
@@ -173,9 +175,9 @@ class PackCheck:
         if finding is Finding.GOOD:
             if not has_header:
                 text = f"the header of {name} is damaged; the block is intact"
-                self._findings.note(HEADER_CHECK, path, f"{text}, and a scrub writes it again")
+                self._findings.note(HEADER_CHECK, path, f"{text}, and a scrub will rewrite it")
             if not self._needed(block):
-                self._findings.note("block file", path, f"nothing uses {name}: it goes in time")
+                self._findings.note("block file", path, f"{name} is unused and will be removed")
                 self._resync(block)
             return
         if finding is Finding.NOTHING:
@@ -258,7 +260,7 @@ class PackCheck:
         """Describe what `repair_rows` has yielded."""
         gone = sum(finding is Finding.NOTHING for finding in self._bad.values())
         counts = (
-            (len(self._bad) - gone, "corrupt records in pack files were set aside"),
+            (len(self._bad) - gone, "corrupt records in pack files were quarantined"),
             (gone, "records that no longer exist were removed from the pack index"),
             (self.reindexed, "blocks were indexed from the pack files"),
         )

@@ -40,6 +40,7 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Entropy, Files
 from garage_lite.core.table.schema import Change, Removal
+from garage_lite.core.text.plurals import format_count
 
 log = logging.getLogger("garage_lite.core.disk.block_files")
 
@@ -198,7 +199,7 @@ class PackedBlocks(BlockFiles):
         try:
             return (self._pack_io.size(at.pack) or 0) >= at.end
         except OSError as error:
-            raise storage_error(error, f"pack {at.pack.hex()} can't be looked for") from error
+            raise storage_error(error, f"pack {at.pack.hex()} can't be looked up") from error
 
     async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
         known = [(block, self.index.location(block)) for block in blocks]
@@ -220,8 +221,8 @@ class PackedBlocks(BlockFiles):
         """Raise StorageFailed if a block that was not found may be in a pack after all."""
         if self.rescan.waiting:
             raise StorageFailed(
-                f"this node is still indexing {len(self.rescan.waiting)} pack files;"
-                " try again later"
+                "this node is still indexing "
+                f"{format_count(len(self.rescan.waiting), 'pack file')}; try again later"
             )
 
     def stored_size(self, block: BlockHash) -> int | None:
@@ -274,7 +275,9 @@ class PackedBlocks(BlockFiles):
                             found = await self._read(job)
                 except CorruptCopy as error:
                     if await self._quarantine(error.copy):
-                        failure = BlockCorrupt(f"block {block.hex()} was corrupt; set aside")
+                        failure = BlockCorrupt(
+                            f"block {block.hex()} was corrupt and has been quarantined"
+                        )
                     continue
                 except StorageFailed as error:
                     if self.index.location(block) != at:
@@ -290,7 +293,7 @@ class PackedBlocks(BlockFiles):
                 if self.index.location(block) == at:
                     self._check_indexed()
                     raise (failure or missing) from (failure or missing).__cause__
-        raise BlockCorrupt(f"block {block.hex()} can't be read the same way twice")
+        raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
     async def _quarantine(self, copy: BlockCopy) -> bool:
         if copy.location is None:
@@ -307,7 +310,7 @@ class PackedBlocks(BlockFiles):
         else:
             return False
         self.counts.corrupted += 1
-        log.error("Block %s in %s is corrupt; it was set aside.", record.block.hex(), copy.path)
+        log.error("Block %s in %s is corrupt; it was quarantined.", record.block.hex(), copy.path)
         await self._report_corrupt(record.block)
         return True
 

@@ -103,7 +103,9 @@ def _spellings(value: str) -> tuple[bytes, ...]:
 def check_rules(rules: Sequence[Rule], targets: Container[str]) -> None:
     """Raise InvalidArgument unless the rules are valid and name only `targets`."""
     if len(rules) > NOTIFICATION_RULES_MAX:
-        raise InvalidArgument(f"A bucket has at most {NOTIFICATION_RULES_MAX} notification rules.")
+        raise InvalidArgument(
+            f"A bucket can have at most {NOTIFICATION_RULES_MAX} notification rules."
+        )
     for rule in rules:
         _check_rule(rule, targets)
     selected = [{name for each in rule["events"] for name in _SELECTED[each]} for rule in rules]
@@ -120,9 +122,9 @@ def check_rules(rules: Sequence[Rule], targets: Container[str]) -> None:
 
 def _check_rule(rule: Rule, targets: Container[str]) -> None:
     if len(rule["id"].encode()) > _ID_BYTES_MAX:
-        raise InvalidArgument(f"The id of a rule has at most {_ID_BYTES_MAX} bytes.")
+        raise InvalidArgument(f"The id of a rule can have at most {_ID_BYTES_MAX} bytes.")
     if max(len(rule["prefix"].encode()), len(rule["suffix"].encode())) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix or suffix has at most {KEY_BYTES_MAX} bytes.")
+        raise InvalidArgument(f"A prefix or suffix can have at most {KEY_BYTES_MAX} bytes.")
     if not rule["events"] or len(rule["events"]) > len(_SELECTED):
         raise InvalidArgument(f"A rule needs 1 to {len(_SELECTED)} events.")
     for event in rule["events"]:

@@ -142,18 +142,20 @@ class Admission:
         self.refused += 1
         name = node.hex()[:16]
         if self.members.status(node) is MemberStatus.REMOVED:
-            raise Removed(f"node {name} was removed from the cluster and stays shut out")
+            raise Removed(
+                f"node {name} was removed from the cluster and is not allowed to reconnect"
+            )
         raise NotAdmitted(
-            f'node {name} is not admitted: this cluster has rpc_admission = "explicit".'
-            " Invite it (`garage-lite node invite`), or admit it by `garage-lite node connect`"
+            f'node {name} is not admitted: this cluster has rpc_admission = "explicit". Invite it '
+            "(`garage-lite node invite`), or admit it with `garage-lite node connect`"
         )
 
     def check_not_removed(self, node: NodeId) -> None:
         """Raise Removed, with a message for the administrator, if the node was removed."""
         if self.members.status(node) is MemberStatus.REMOVED:
             raise Removed(
-                f"node {node.hex()[:16]} was removed from the cluster: let it in again by"
-                " `garage-lite node admit`"
+                f"node {node.hex()[:16]} was removed from the cluster: admit it again with "
+                "`garage-lite node admit`"
             )
 
     def check_client(self, node: NodeId) -> None:
@@ -168,8 +170,9 @@ class Admission:
             self.check(node)
         except NotAdmitted as error:
             raise NotAdmitted(
-                'this cluster has rpc_admission = "explicit": a command must show the node\'s own'
-                " key. Run it on the node's machine, as a user who may read its node_key"
+                'this cluster has rpc_admission = "explicit": a command must authenticate with '
+                "the node's own key. Run it on the node's machine, as a user who may read its "
+                "node_key"
             ) from error
 
     # --- membership changes
@@ -182,7 +185,7 @@ class Admission:
     async def remove(self, node: NodeId) -> None:
         """Ban a key on every node. Raises InvalidArgument for this node's own key."""
         if node == self._me:
-            raise InvalidArgument("a node can't remove itself: do it on another node")
+            raise InvalidArgument("a node can't remove itself: run this on another node")
         async with self._editing:
             await self._change(self.members.with_status(node, MemberStatus.REMOVED))
 
@@ -213,16 +216,14 @@ class Admission:
         """Create an invitation that is valid for `seconds` and for one node. Raises
         InvalidArgument."""
         if not 0 < seconds <= EXPIRY_SECONDS_MAX:
-            raise InvalidArgument("an invitation is valid for a second to 30 days")
+            raise InvalidArgument("an invitation must be valid for between 1 second and 30 days")
         if not addresses:
-            raise InvalidArgument(
-                "this node does not know at which address others reach it: set rpc_public_addr"
-            )
+            raise InvalidArgument("this node does not know its public address: set rpc_public_addr")
         secret = self._entropy.token(SECRET_BYTES)
         expires_us = self._clock.now_us() + seconds * 1_000_000
         async with self._editing:
             if len(self.invitations()) >= INVITATIONS_MAX:
-                raise InvalidArgument(f"there are {INVITATIONS_MAX} open invitations already")
+                raise InvalidArgument(f"there are already {INVITATIONS_MAX} open invitations")
             await self._save_invitations(
                 [*self._known(), OpenInvitation(network_key(secret), expires_us)]
             )

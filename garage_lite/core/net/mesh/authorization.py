@@ -63,7 +63,7 @@ class LinkAuthorizer(Mapping[str, Handler]):
 
     async def _handle_hello(self, request: RpcRequest) -> Any:
         if self._is_peer:
-            raise AccessDenied("this link was greeted already")
+            raise AccessDenied("this connection has already sent its hello message")
         respond = await self._accept_hello(self._link, read_hello(request.payload))
         self._is_peer = True
         return respond
@@ -74,4 +74,4 @@ class LinkAuthorizer(Mapping[str, Handler]):
 
     async def _refuse(self, request: RpcRequest) -> Any:
         self._admission.check(request.peer)
-        raise AccessDenied("greet first")
+        raise AccessDenied("the hello message must be sent first")

@@ -84,7 +84,7 @@ class Gossip:
             stored = msgpack.unpackb(row, raw=False)
             self._book.merge(stored, self._now_ms() - self._downtime_ms(), self._admission.admits)
         except (ValueError, msgpack.UnpackException, WireDamaged) as error:
-            log.warning("The list of known peers can't be read and is begun anew: %s", error)
+            log.warning("The list of known peers can't be read and was reset: %s", error)
 
     def _downtime_ms(self) -> int:
         """Return the time since the peer book was saved, according to the wall clock."""
@@ -149,7 +149,7 @@ class Gossip:
             try:
                 await self.save()
             except NodeError as error:
-                log.warning("Can't keep the list of known peers: %s", error)
+                log.warning("Can't save the list of known peers: %s", error)
 
     async def _exchange_with_one(self) -> None:
         """Exchange the full state with the next peer in round-robin order."""

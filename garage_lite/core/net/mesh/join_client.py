@@ -88,11 +88,11 @@ _FAULTS: Final = {
 }
 """Faults by the error code in the inviting node's response."""
 _REASONS: Final = (
-    (OtherVersion, JoinFault.VERSION, "The inviting node runs another version"),
+    (OtherVersion, JoinFault.VERSION, "The inviting node runs an incompatible version"),
     (
         Refused,
         JoinFault.OTHER_NODE,
-        "Who answers there is not the inviting node, or has never heard of this invitation",
+        "The node at that address is not the inviting node, or does not know this invitation",
     ),
 )
 
@@ -141,7 +141,7 @@ async def _at_any_address(
                 return await send(client, address)
         except PeerFailed as error:
             fault = _FAULTS.get(error.code, JoinFault.REFUSED)
-            raise JoinFailed(fault, f"The node refuses: {error.message}.") from error
+            raise JoinFailed(fault, f"The node refused: {error.message}.") from error
 
     tasks = [asyncio.create_task(at(address)) for address in invitation.addresses]
     failures: list[Unreachable] = []

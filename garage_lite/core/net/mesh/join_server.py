@@ -49,7 +49,7 @@ class JoinServer:
         """Admit the invited node and return its cluster configuration. Raises NotAdmitted,
         Removed."""
         await self.admission.redeem(link.network_key, link.peer)
-        log.info("Node %s joined by an invitation", link.peer.hex()[:16])
+        log.info("Node %s joined with an invitation", link.peer.hex()[:16])
         me = self.local.key.node
         own = [Peer(me, address) for address in self.local.own_addresses(link.local_host)]
         others = [

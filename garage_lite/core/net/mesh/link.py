@@ -88,7 +88,7 @@ class MeshLink:
         """Ping until the link is closed, and abort the link if the peer stops responding."""
         while not self.link.closed.done():
             if not await self.ping(timeout) and self.heartbeat.is_dead:
-                self.link.abort(Unreachable("the node does not answer any more"))
+                self.link.abort(Unreachable("the node stopped responding"))
                 return
             if not self.heartbeat.failures:
                 await asyncio.sleep(PING_SECONDS)

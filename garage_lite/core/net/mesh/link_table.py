@@ -95,7 +95,7 @@ class LinkTable:
         """
         node = mesh_link.node
         if mesh_link.link.closed.done():
-            raise Unreachable("the link was lost while greeting")
+            raise Unreachable("the connection was lost during the handshake")
         if not mesh_link.name.relayed:
             mesh_link.session.uplink = self.uplink
         is_new = node not in self._best

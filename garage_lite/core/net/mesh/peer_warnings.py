@@ -98,7 +98,7 @@ class PeerWarnings:
         if link.peer:
             why = f"node {link.peer.hex()[:16]}: {link.error}"
         else:
-            why = "it does not hold this cluster's rpc_secret, or is no node at all"
+            why = "it does not have this cluster's rpc_secret, or is not a Garage Lite node"
         log.warning("Refused a connection from %s: %s", link.remote_host, why)
 
     def dial_failed(self, node: NodeId, error: Exception) -> None:
@@ -131,8 +131,8 @@ class PeerWarnings:
     def report_duplicate_id(self, node: NodeId, where: str) -> PeerFailed:
         """Log that two processes use one node id, and return the error to send to both."""
         text = (
-            f"Two nodes have the one identity {node.hex()[:16]}, {where}: was its metadata"
-            " directory copied? Only one of them may run; the other needs a node_key of its own."
+            f"Two nodes have the same identity {node.hex()[:16]}, {where}. Was a metadata "
+            "directory copied? Only one of them may run; the other needs its own node_key."
         )
         self.log_once(text)
         return PeerFailed(SAME_IDENTITY, text, 409)

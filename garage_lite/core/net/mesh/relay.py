@@ -234,7 +234,7 @@ class Relays:
             await asyncio.wait([up, link.closed], return_when=asyncio.FIRST_COMPLETED)
         finally:
             if not link.is_up:
-                link.abort(Unreachable("the handshake did not end"))
+                link.abort(Unreachable("the handshake did not complete"))
         if not link.is_up:
             raise Unreachable(f"the link through node {via.hex()[:16]} failed: {link.error}")
         return link
@@ -255,11 +255,11 @@ class Relays:
         """Relay a peer's link to another peer. Raises NoRelay."""
         target, peer = request.payload, request.peer
         if not isinstance(target, bytes) or len(target) != NODE_ID_BYTES or request.stream is None:
-            raise WireDamaged("a call to relay that names no node, or has no stream")
+            raise WireDamaged("a relay request has no target node or no stream")
         if NodeId(target) not in self._links.direct():
-            raise NoRelay("this node is not linked to that one")
+            raise NoRelay("this node is not connected to the target node")
         if self.carried >= RELAYS_MAX or self._carried[peer] >= RELAYS_OF_ONE_MAX:
-            raise NoRelay("this node relays as much as it may already")
+            raise NoRelay("this node has reached its limit of relayed connections")
         self._carried[peer] += 1
         try:
             stream = _until_closed(request.stream)
@@ -290,7 +290,7 @@ class Relays:
     ) -> RpcReply:
         best = self._links.best(node)
         if best is None:
-            raise NoRelay("this node is not linked to that one")
+            raise NoRelay("this node is not connected to the target node")
         return await best.session.call(
             endpoint,
             payload,

@@ -35,7 +35,7 @@ async def resolve_address(address: Address) -> Sequence[Address]:
         async with asyncio.timeout(RESOLVE_SECONDS):
             found = await loop.getaddrinfo(address.host, address.port)
     except TimeoutError as error:
-        raise Unreachable(f"{address.host}: the name service does not answer") from error
+        raise Unreachable(f"{address.host}: the DNS lookup timed out") from error
     except (OSError, UnicodeError) as error:
         raise Unreachable(f"{address.host}: no address is known for this name") from error
     hosts = dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in found)

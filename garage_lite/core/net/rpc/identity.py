@@ -54,7 +54,7 @@ def load_or_create_node_key(files: Files, metadata_dir: str, entropy: Entropy) -
         if read_whole(files, f"{metadata_dir}/{PUBLIC_NAME}", _READ_BYTES) != key.node:
             replace_whole(files, metadata_dir, PUBLIC_NAME, key.node)
     except OSError as error:
-        raise DataDirError(f"can't keep the node's key in {metadata_dir}: {error}") from error
+        raise DataDirError(f"can't save the node's key in {metadata_dir}: {error}") from error
     return key
 
 
@@ -69,8 +69,8 @@ def load_node_key(files: Files, metadata_dir: str) -> NodeKey | None:
     key = key_from_seed(secret[:SEED_BYTES]) if len(secret) == SECRET_KEY_BYTES else None
     if key is None or key.secret != secret:
         raise DataDirError(
-            f"{metadata_dir}/{SECRET_NAME} is damaged: it is no key pair of {SECRET_KEY_BYTES}"
-            " bytes. Put it back from a backup; without it this is a new node"
+            f"{metadata_dir}/{SECRET_NAME} is damaged: it is not a key pair of {SECRET_KEY_BYTES} "
+            "bytes. Restore it from a backup; without it, this node gets a new identity"
         )
     return key
 
@@ -93,9 +93,9 @@ def restore_node_key(files: Files, metadata_dir: str, secret: bytes) -> NodeKey:
     try:
         make_directory_durably(files, metadata_dir)
         if load_node_key(files, metadata_dir) not in (None, key):
-            raise DataDirError(f"{metadata_dir} holds the key of another node already")
+            raise DataDirError(f"{metadata_dir} already holds the key of another node")
         replace_whole(files, metadata_dir, SECRET_NAME, key.secret)
         replace_whole(files, metadata_dir, PUBLIC_NAME, key.node)
     except OSError as error:
-        raise DataDirError(f"can't keep the node's key in {metadata_dir}: {error}") from error
+        raise DataDirError(f"can't save the node's key in {metadata_dir}: {error}") from error
     return key

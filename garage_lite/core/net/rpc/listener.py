@@ -94,12 +94,12 @@ class Listener:
         """Abort a link on the next loop iteration, when it has been attached to its transport."""
         self._handshaking.pop(link, None)
         self._links.pop(link, None)
-        asyncio.get_running_loop().call_soon(link.abort, HandshakeFailed("no place left"))
+        asyncio.get_running_loop().call_soon(link.abort, HandshakeFailed("too many connections"))
 
     def _on_up(self, link: Link) -> None:
         self._handshaking.pop(link, None)
         if len(self._links) >= LINKS_MAX:
-            link.abort(WireDamaged("no place left"))
+            link.abort(WireDamaged("too many connections"))
             return
         self._links[link] = None
 

@@ -164,7 +164,7 @@ def _traced(tracer: Tracer, endpoint: str, handler: Handler) -> Handler:
             caller = {"from": request.peer.hex()[:16]}
             span = tracer.rpc_request(f"Answer to {endpoint}", caller, request.trace)
         except ValueError as error:
-            raise InvalidArgument("a peer traces what is no span") from error
+            raise InvalidArgument("a peer sent a malformed trace span") from error
         try:
             return await handler(request)
         except BaseException:

@@ -371,7 +371,7 @@ class Session:
         except asyncio.CancelledError:
             raise
         except Exception as error:
-            log.warning("a stream to a peer broke off: %s", error)
+            log.warning("a stream to a peer was interrupted: %s", error)
             if call.answer is not None and not call.answer.done():
                 call.answer.set_exception(error)
             else:
@@ -387,7 +387,7 @@ class Session:
             else:
                 self._on_request(event)
         if self._outbox.queued_control_bytes > CONTROL_BYTES_MAX:
-            raise WireDamaged("the peer does not read its answers")
+            raise WireDamaged("the peer is not reading its responses")
 
     def on_writable(self) -> None:
         self._flush()
@@ -416,9 +416,11 @@ class Session:
         elif event.kind is ChunkKind.ERROR:
             self._fail(event.call, call, unpack_error(event.payload))
         elif event.kind is ChunkKind.CANCEL:
-            self._fail(event.call, call, LinkLost("the node gave the call up"))
+            self._fail(event.call, call, LinkLost("the node cancelled the call"))
         elif event.kind is ChunkKind.PART:
-            self._fail(event.call, call, Unavailable("too many answers wait in this process"))
+            self._fail(
+                event.call, call, Unavailable("too many responses are queued in this process")
+            )
         else:
             self._on_stream(event, call)
 
@@ -437,10 +439,10 @@ class Session:
                 call.stream = self._stream(event.call, window)
             call.task = self._loop.create_task(self._handle(event.call, call, event.payload))
         elif event.kind is ChunkKind.PART:
-            self._outbox.error(event.call, pack_error(BUSY, "this node has too much to do", 503))
+            self._outbox.error(event.call, pack_error(BUSY, "this node is overloaded", 503))
             self._flush_soon()
         elif call is not None and event.kind in (ChunkKind.CANCEL, ChunkKind.ERROR):
-            self._end(event.call, error=LinkLost("the caller gave up"))
+            self._end(event.call, error=LinkLost("the caller cancelled the call"))
         elif call is not None:
             self._on_stream(event, call)
 
@@ -523,7 +525,9 @@ def _encode_error(error: Exception) -> bytes:
         status = 400 if isinstance(error, CallerError) else 503
         return pack_error(type(error).__name__, error.message, status)
     log.error("a call failed", exc_info=error)
-    return pack_error("InternalError", "an internal error; the node's log says more", 500)
+    return pack_error(
+        "InternalError", "an internal error occurred; see the node's log for details", 500
+    )
 
 
 def operations_handler(

@@ -80,11 +80,11 @@ def cipher_in_threads(on: bool) -> None:
 
 
 class Unreachable(NodeError):
-    """No connection to that node can be had; the message says why."""
+    """The node can't be reached."""
 
 
 class Refused(Unreachable):
-    """Something answers there, but it is not that node, or knows another secret."""
+    """The server at that address is a different node, or has a different rpc_secret."""
 
 
 class OtherVersion(Unreachable):
@@ -442,7 +442,7 @@ async def connect(
     try:
         await asyncio.wait([up, link.closed], return_when=asyncio.FIRST_COMPLETED)
     except asyncio.CancelledError:
-        link.abort(Unreachable("nobody waits for this connection any more"))
+        link.abort(Unreachable("this connection is no longer needed"))
         raise
     if up.done() and not link.closed.done():
         return link
@@ -451,8 +451,8 @@ async def connect(
     if isinstance(link.error, WireDamaged | Unreachable):
         raise Unreachable(f"{peer.address}: {link.error.message}")
     raise Refused(
-        f"{peer.address} refused this connection: its rpc_secret is another one, or it is not the"
-        f" node {peer.node.hex()[:16]}"
+        f"{peer.address} refused this connection: its rpc_secret is different, or it is not the "
+        f"node {peer.node.hex()[:16]}"
     )
 
 

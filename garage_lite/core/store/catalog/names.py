@@ -32,15 +32,18 @@ def _bucket_name_violation(name: str, allow_punycode: bool) -> str | None:
     if not 3 <= len(name) <= 63:
         return "it must have 3 to 63 characters"
     if not _BUCKET.fullmatch(name):
-        return "only a-z, 0-9, '.' and '-' are allowed, and a letter or digit at both ends"
+        return (
+            "only a-z, 0-9, '.' and '-' are allowed, and it must begin and end with a letter or "
+            "digit"
+        )
     if ".." in name or ".-" in name or "-." in name:
-        return "'.' must stand between letters or digits"
+        return "'.' must be between letters or digits"
     if _IPV4.fullmatch(name):
         return "it must not look like an IP address"
     if name.startswith(_PUNYCODE) and not allow_punycode:
         return f"names starting with {_PUNYCODE} are reserved"
     if name.endswith(_RESERVED_SUFFIXES):
-        return "its ending is reserved by S3"
+        return "its suffix is reserved by S3"
     return None
 
 

@@ -80,7 +80,9 @@ async def make_versioning_permanent(
     await _write(tables, bucket, versioning, [_state_update(enabling_row(bucket), versioning)])
     failures = await replicas.flush(bucket, [_state_update(bucket_state_row(bucket), versioning)])
     if failures:
-        raise _lock_refusal("Versioning is enabled for good, but Object Lock is not yet", failures)
+        raise _lock_refusal(
+            "Versioning is now permanently enabled, but Object Lock is not enabled yet", failures
+        )
     await tables.write(
         [_state_update(enabling_row(bucket), versioning.set(int(Versioning.OFF), 0))]
     )

@@ -154,13 +154,13 @@ class K2vIndex:
                 *_,
             ]:
                 if len(bucket) != BUCKET_ID_BYTES or not 0 < most <= ROWS_MAX:
-                    raise InvalidArgument("a peer asked for what is no index")
+                    raise InvalidArgument("a peer sent a malformed index request")
                 self._layout.refuse_stale(request.peer, version)
                 self._check_readable(BucketId(bucket))
                 page = await self.page(BucketId(bucket), start, end, most)
                 flat = [each for name, c in page.counts.items() for each in (name, c.encode())]
                 return [flat, page.complete_through]
-        raise InvalidArgument("a peer asked for what is no index")
+        raise InvalidArgument("a peer sent a malformed index request")
 
     def _check_readable(self, bucket: BucketId) -> None:
         """Raise Recovering if rows that this node once counted may be missing."""
@@ -188,4 +188,4 @@ def _decode_response(payload: Any) -> IndexPage:
         case [list() as flat, bytes() | None as reach, *_]:
             pairs: Sequence[tuple[bytes, bytes]] = list(zip(flat[::2], flat[1::2], strict=True))
             return IndexPage({name: Counts.decode(value) for name, value in pairs}, reach)
-    raise StorageFailed("a peer answered with what is no index")
+    raise StorageFailed("a peer sent a malformed index response")

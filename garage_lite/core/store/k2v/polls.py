@@ -166,7 +166,7 @@ class Polls:
     @contextmanager
     def _polling(self, key: bytes) -> Iterator[asyncio.Event]:
         if len(self._polls) >= K2V_POLLS_MAX:
-            raise Unavailable("Too many requests wait for changes at this node.")
+            raise Unavailable("Too many requests are polling for changes on this node.")
         with self._subscriptions.subscribe(key, self._tables.write_replicas(key)) as event:
             self._polls[event] = None
             try:
@@ -284,7 +284,7 @@ class Polls:
                 news = await self._delta_page((start, end), marker, after)
                 flat = [each for row in news.rows.items() for each in row]
                 return [*news.dot_counter, flat, news.complete_through]
-        raise InvalidArgument("a peer asked for what are no news")
+        raise InvalidArgument("a peer sent a malformed poll request")
 
 
 async def _fetch_all_pages(
@@ -316,4 +316,4 @@ def _decode_response(payload: Any) -> RangeDelta:
         case [int() as identity, int() as time, list() as flat, bytes() | None as reach, *_]:
             rows = dict(zip(flat[::2], flat[1::2], strict=True))
             return RangeDelta(DotCounter(identity, time), rows, reach)
-    raise StorageFailed("a peer answered with what are no news")
+    raise StorageFailed("a peer sent a malformed poll response")

@@ -85,7 +85,7 @@ class ResponseBudget:
     def take(self, size: int) -> None:
         """Take `size` bytes from the budget. Raises Unavailable if too few are left."""
         if size > self._left:
-            raise Unavailable("Too many big answers are being put together at this node.")
+            raise Unavailable("This node is handling too many large responses.")
         self._left -= size
 
 
@@ -107,7 +107,7 @@ class ResponseReservation:
         """
         if self.taken + size > self._size:
             raise InvalidArgument(
-                "The answer would be too big: ask for a smaller range, or set a limit."
+                "The response would be too large. Request a smaller range, or set a limit."
             )
         if self._shared is not None:
             self._shared.take(size)

@@ -232,11 +232,11 @@ _DELETE_BATCH_ITEMS: Final = 1000
 
 def _prefix(bucket: BucketId, partition_key: bytes) -> bytes:
     if len(partition_key) > K2V_KEY_BYTES_MAX:
-        raise KeyTooLong(f"A partition key may have {K2V_KEY_BYTES_MAX} bytes at most.")
+        raise KeyTooLong(f"A partition key can have at most {K2V_KEY_BYTES_MAX} bytes.")
     return k2v_prefix(bucket, partition_key)
 
 
 def _key(bucket: BucketId, partition_key: bytes, sort_key: bytes) -> bytes:
     if len(sort_key) > K2V_KEY_BYTES_MAX:
-        raise KeyTooLong(f"A sort key may have {K2V_KEY_BYTES_MAX} bytes at most.")
+        raise KeyTooLong(f"A sort key can have at most {K2V_KEY_BYTES_MAX} bytes.")
     return _prefix(bucket, partition_key) + sort_key

@@ -153,7 +153,7 @@ class Subscriptions:
             case [bytes() as epoch, int() as number, list() as changed, *_]:
                 self._wake(hashed for hashed in changed if isinstance(hashed, bytes))
                 return epoch, number
-        raise Unavailable("a peer answered with what are no changes")
+        raise Unavailable("a peer sent a malformed changes response")
 
     # --- requests from peers
 
@@ -161,9 +161,9 @@ class Subscriptions:
         match request.payload:
             case [bytes() as epoch, int() as number, list() as hashes, float() as seconds, *_]:
                 if len(hashes) > 2 * K2V_POLLS_MAX or not all(map(_is_hash, hashes)):
-                    raise InvalidArgument("a peer asked for what are no changes")
+                    raise InvalidArgument("a peer sent a malformed changes request")
                 return await self._changed(epoch, number, hashes, min(seconds, CALL_SECONDS))
-        raise InvalidArgument("a peer asked for what are no changes")
+        raise InvalidArgument("a peer sent a malformed changes request")
 
     async def _changed(
         self, epoch: bytes, number: int, hashes: list[bytes], seconds: float

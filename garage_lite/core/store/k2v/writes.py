@@ -154,7 +154,7 @@ class ItemWriter:
 
     def _check(self, write: ItemWrite) -> None:
         if write.value is not None and len(write.value) > K2V_VALUE_BYTES_MAX:
-            raise EntityTooLarge(f"A value may have {K2V_VALUE_BYTES_MAX} bytes at most.")
+            raise EntityTooLarge(f"A value can have at most {K2V_VALUE_BYTES_MAX} bytes.")
         ahead = max(self._clock.now_us(), self._tables.timestamps.newest) + _FUTURE_US
         if any(time > ahead for time in write.seen.values()):
             raise errors.InvalidToken
@@ -229,7 +229,7 @@ class ItemWriter:
 
     async def _forward(self, bucket: BucketId, partition: int, writes: Sequence[ItemWrite]) -> None:
         readers = self._layout.lookup.read_set(partition)
-        failed: Exception = QuorumNotReached("no cluster layout was applied yet")
+        failed: Exception = QuorumNotReached("no cluster layout has been applied yet")
         payload = [bucket, [[w.key, w.value, list(chain(*w.seen.items()))] for w in writes]]
         for node in self._nearest_first(readers.nodes if readers is not None else ()):
             try:
@@ -242,7 +242,7 @@ class ItemWriter:
                 failed = error
             else:
                 return
-        raise QuorumNotReached(f"no owner took the writes ({failed})") from failed
+        raise QuorumNotReached(f"no replica accepted the writes ({failed})") from failed
 
     def _nearest_first(self, nodes: Iterable[NodeId]) -> list[NodeId]:
         cluster = self._cluster
@@ -259,7 +259,7 @@ class ItemWriter:
                     raise Unavailable("this node does not hold the items")
                 await self.insert_local(BucketId(bucket), writes)
                 return
-        raise InvalidArgument("a peer sent what are no items")
+        raise InvalidArgument("a peer sent a malformed items message")
 
 
 def _check_item_size(old: Item, new: Item, size: int, identity: int) -> None:
@@ -302,7 +302,7 @@ def _decode_write(bucket: bytes, sent: Any) -> ItemWrite:
                 and all(time <= TIME_MAX for time in context.values())
             ):
                 return ItemWrite(key, value, context)
-    raise InvalidArgument("a peer sent what is no item")
+    raise InvalidArgument("a peer sent a malformed item message")
 
 
 def _caller_error(error: PeerFailed) -> CallerError | None:

@@ -66,6 +66,7 @@ from garage_lite.core.table.preconditions import (
 )
 from garage_lite.core.table.schema import Update, View
 from garage_lite.core.table.version_history import decode_versions, rows_that_decide
+from garage_lite.core.text.plurals import format_count
 
 
 class CommitFunction(Protocol):
@@ -307,10 +308,14 @@ def check_quota(
     )
     more = new.size - freed
     if size_max is not None and more > 0 and usage.total_bytes + more > size_max:
-        raise QuotaExceeded(f"The bucket may hold {size_max} bytes; this would exceed it.")
+        raise QuotaExceeded(
+            f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}."
+        )
     is_new = not (alive and alive[0].has_data)
     if objects_max is not None and is_new and usage.objects + 1 > objects_max:
-        raise QuotaExceeded(f"The bucket may hold {objects_max} objects; this would exceed it.")
+        raise QuotaExceeded(
+            f"This write would exceed the bucket's quota of {format_count(objects_max, 'object')}."
+        )
 
 
 async def commit_version(

@@ -58,9 +58,9 @@ def check_write(condition: WriteCondition | None, current: ObjectVersion | None)
         return
     expected = condition.if_version
     if expected is not None and (current is None or current.timestamp != expected.timestamp):
-        raise PreconditionFailed("Another version is current by now.")
+        raise PreconditionFailed("Another version has become the current one.")
     if expected is not None and current is not None and current.attributes != expected.attributes:
-        raise PreconditionFailed("The current version was changed meanwhile.")
+        raise PreconditionFailed("The current version changed during the request.")
     exists = current is not None and current.has_data
     unwanted = condition.if_none_match
     if unwanted is not None and current is not None and exists and etag_matches(unwanted, current):

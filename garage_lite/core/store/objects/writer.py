@@ -318,7 +318,7 @@ class DataWriter:
         if by is not None or guard is not None or not self._can_pipeline:
             await self._wait_below(1)
         if self._begun is not None and self._storage.now_ms() > self._lease_until_ms:
-            raise Unavailable("this upload took too long and was given up")
+            raise Unavailable("this upload took too long and was aborted")
         write: WriteFunction = by or self._write_pipelined
         self._last_write = asyncio.create_task(self._write_last(write, changes, guard, checks))
         await asyncio.shield(self._last_write)

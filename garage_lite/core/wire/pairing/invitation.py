@@ -105,13 +105,13 @@ def decode(text: str) -> Invitation:
     """Parse a join string. Raises InvalidArgument with a user-facing message if it is invalid."""
     compact = "".join(text.split()).replace("-", "").upper()
     if not compact.startswith(_PREFIXES):
-        raise InvalidArgument("This is no join string: it does not begin with GL1.")
+        raise InvalidArgument("This is not a join string: it does not begin with GL1.")
     if len(compact) > TEXT_CHARS_MAX:
-        raise InvalidArgument("This is no join string: it is too long.")
+        raise InvalidArgument("This is not a join string: it is too long.")
     raw = _from_base32(compact[len(PREFIX) :])
     body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
     if _checksum(body) != check:
-        raise InvalidArgument("The join string has a typing error, or a part of it is missing.")
+        raise InvalidArgument("The join string has a typo or is incomplete.")
     try:
         return _read(msgpack.unpackb(body, raw=False))
     except (ValueError, TypeError, msgpack.UnpackException, WireDamaged) as error:
@@ -136,7 +136,7 @@ def _read(fields: Any) -> Invitation:
             parsed_addresses = tuple(read_address(each) for each in addresses)
             return Invitation(NodeId(inviter), secret, parsed_addresses, expires, *names)
         case [int() as version, *_] if version != _VERSION:
-            raise InvalidArgument("The join string is of a newer version of Garage Lite.")
+            raise InvalidArgument("The join string is from a newer version of Garage Lite.")
     raise InvalidArgument("The join string can't be read.")
 
 
@@ -161,9 +161,9 @@ def _from_base32(text: str) -> bytes:
     number = 0
     for letter in text:
         if letter not in _DIGIT_VALUES:
-            raise InvalidArgument(f"The join string holds {letter!r}, which no join string has.")
+            raise InvalidArgument(f"The join string contains the invalid character {letter!r}.")
         number = number << 5 | _DIGIT_VALUES[letter]
     length = len(text) * 5 // 8
     if (length * 8 + 4) // 5 != len(text) or number >> 8 * length:
-        raise InvalidArgument("The join string has a typing error, or a part of it is missing.")
+        raise InvalidArgument("The join string has a typo or is incomplete.")
     return number.to_bytes(length, "big")

@@ -61,7 +61,7 @@ class PairingResponder:
         """Raise TooBusy if the last attempt started too recently. Otherwise start a new waiting
         period."""
         if now_ms - self._begun_ms < SPACING_MS:
-            raise TooBusy("Somebody is trying just now: wait two seconds.")
+            raise TooBusy("Another pairing attempt is in progress. Wait two seconds.")
         self._begun_ms = now_ms
 
     def begin(self, exchange: Spake2Exchange, peer_message: bytes, now_ms: int) -> bytes:

@@ -127,11 +127,11 @@ def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:
     """Parse a kit file into salt, passes, KiB and the sealed box. Raises InvalidArgument."""
     _, mark, rest = text[: KIT_CHARS_MAX + 1].partition(f"\n{MARK}")
     if not mark or len(text) > KIT_CHARS_MAX:
-        raise InvalidArgument("This is no recovery kit of Garage Lite.")
+        raise InvalidArgument("This is not a Garage Lite recovery kit.")
     try:
         found = msgpack.unpackb(base64.b64decode("".join(rest.split()), validate=True))
     except (ValueError, binascii.Error, msgpack.UnpackException) as error:
-        raise InvalidArgument("The recovery kit is damaged, or a part of it is missing.") from error
+        raise InvalidArgument("The recovery kit is damaged or incomplete.") from error
     match found:
         case [1, bytes() as salt, int() as passes, int() as kib, bytes() as sealed] if (
             len(salt) == argon2id.SALTBYTES
@@ -141,8 +141,8 @@ def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:
         ):
             return salt, passes, kib, sealed
         case [int() as version, *_] if version != _VERSION:
-            raise InvalidArgument("The recovery kit is of a newer version of Garage Lite.")
-    raise InvalidArgument("The recovery kit is damaged, or a part of it is missing.")
+            raise InvalidArgument("The recovery kit is from a newer version of Garage Lite.")
+    raise InvalidArgument("The recovery kit is damaged or incomplete.")
 
 
 def _derive_key(phrase: str, salt: bytes, passes: int, kib: int) -> bytes:

@@ -17,6 +17,7 @@ from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.compaction import STEP_BYTES
 from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     DONE,
     IDLE,
@@ -102,7 +103,7 @@ class ConversionWorker:
         await asyncio.sleep(POLL_SECONDS)
 
     def progress(self) -> WorkerProgress:
-        lines = [f"{self._converted} block files moved into packs"]
+        lines = [f"{format_count(self._converted, 'block file')} moved into packs"]
         if not self._blocks.writes_packs:
             lines.append("waiting until the update is final")
         return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)

@@ -30,6 +30,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -124,9 +125,9 @@ class BlockMoveWorker:
 
     def progress(self) -> WorkerProgress:
         left = self._changed().bit_count()
-        line = f"{self.queued} blocks queued since the start"
+        line = f"{format_count(self.queued, 'block')} queued since the start"
         return WorkerProgress(
-            progress=f"{left} partitions left" if left else None, freeform=(line,)
+            progress=f"{format_count(left, 'partition')} left" if left else None, freeform=(line,)
         )
 
     def _changed(self) -> int:

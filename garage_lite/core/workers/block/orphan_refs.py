@@ -136,7 +136,7 @@ class RefCheckWorker:
         self._wake.clear()
 
     def progress(self) -> WorkerProgress:
-        lines = (f"{self._checked} checked since the start, {self._orphans} led nowhere",)
+        lines = (f"{self._checked} checked since the start, {self._orphans} orphaned",)
         return WorkerProgress(freeform=lines)
 
     def _notes_before(self, end: bytes) -> list[tuple[bytes, bytes]]:

@@ -14,6 +14,7 @@ from garage_lite.core.errors import DamagedRow, NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -91,7 +92,10 @@ class PackWorker:
         blocks = self._blocks
         lines = [f"{blocks.compaction.moved_bytes // MIB} MiB moved by compaction"]
         if blocks.rescan.waiting:
-            lines.append(f"{len(blocks.rescan.waiting)} pack files are left to index")
+            lines.append(f"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")
         if blocks.rescan.unreadable:
-            lines.append(f"{len(blocks.rescan.unreadable)} pack files could not be read completely")
+            lines.append(
+                f"{format_count(len(blocks.rescan.unreadable), 'pack file')} could not be read "
+                "completely"
+            )
         return WorkerProgress(freeform=lines)

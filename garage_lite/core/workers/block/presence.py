@@ -29,6 +29,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import DONE, StepResult, WorkerProgress, WorkerState
 
@@ -100,7 +101,9 @@ class PresenceCheck:
         return
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=[f"{self.checked} blocks checked, {self.missing} missing"])
+        return WorkerProgress(
+            freeform=[f"{format_count(self.checked, 'block')} checked, {self.missing} missing"]
+        )
 
 
 class MissingBlocks(NamedTuple):

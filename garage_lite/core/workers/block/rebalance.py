@@ -16,6 +16,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     DONE,
@@ -75,7 +76,7 @@ class RebalanceWorker:
         if copy is None:
             if not self.stayed:
                 await self._store.files.finish_rebalance()
-            log.info("rebalance ended: %d blocks moved, %d stay", self.moved, self.stayed)
+            log.info("rebalance finished: %d blocks moved, %d not moved", self.moved, self.stayed)
             return DONE
         if copy.name.corrupted or self._store.files.home(copy.name.block) is copy.directory:
             return BUSY
@@ -98,7 +99,7 @@ class RebalanceWorker:
         return
 
     def progress(self) -> WorkerProgress:
-        lines = [f"{self.moved} blocks moved, {self.stayed} stay where they are"]
+        lines = [f"{format_count(self.moved, 'block')} moved, {self.stayed} not moved"]
         return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
 
 
@@ -139,7 +140,7 @@ class BlockRepairWorker:
         if not rows:
             if self._done is not None and self._met_all_references:
                 await self._done()
-            log.info("repair queued %d blocks to be looked at", self.queued)
+            log.info("repair queued %d blocks to be checked", self.queued)
             return DONE
         await self._store.write([row for pair in rows.values() for row in pair])
         self.queued += len(rows)
@@ -162,4 +163,6 @@ class BlockRepairWorker:
 
     def progress(self) -> WorkerProgress:
         progress = "incomplete" if self._is_incomplete else None
-        return WorkerProgress(progress=progress, freeform=[f"{self.queued} blocks queued"])
+        return WorkerProgress(
+            progress=progress, freeform=[f"{format_count(self.queued, 'block')} queued"]
+        )

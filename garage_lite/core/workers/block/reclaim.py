@@ -30,6 +30,7 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.tasks import map_bounded
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncEntryChanged
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -130,4 +131,6 @@ class ReclaimWorker:
         await asyncio.sleep(min(max(POLL_SECONDS, 10 * wasted_seconds), REST_SECONDS_MAX))
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._deleted_count} blocks deleted early",))
+        return WorkerProgress(
+            freeform=(f"{format_count(self._deleted_count, 'block')} deleted early",)
+        )

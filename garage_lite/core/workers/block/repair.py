@@ -16,6 +16,7 @@ from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.repair import yield_to_loop
@@ -130,4 +131,4 @@ class ClearResyncQueue:
         return
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self.cleared} rows cleared",))
+        return WorkerProgress(freeform=(f"{format_count(self.cleared, 'row')} cleared",))

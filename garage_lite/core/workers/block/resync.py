@@ -300,7 +300,7 @@ class ResyncQueue:
                 entry, responses, write, read, leased=facts.leased, now_us=now_us
             )
             if decision is None:
-                raise Unavailable("too few of the block's owners have it, or answer")
+                raise Unavailable("too few of the block's replicas have it or are responding")
             await self._apply_decision(block, due_us, entry, decision)
 
     async def _apply_decision(
@@ -449,4 +449,4 @@ def _time_left(seconds: int | None) -> tuple[str, ...]:
         return ()
     minutes = -(-seconds // 60)
     text = f"{minutes} min" if minutes < 120 else f"{-(-minutes // 60)} h"
-    return (f"about {text} left at the present pace",)
+    return (f"about {text} left at the current rate",)

@@ -33,6 +33,7 @@ from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -140,7 +141,7 @@ class ScrubWorker:
 
     def progress(self) -> WorkerProgress:
         state = self.state
-        lines = [f"{state.corruptions} corrupted blocks found so far"]
+        lines = [f"{format_count(state.corruptions, 'corrupted block')} found so far"]
         if self._unreadable:
             lines.append(f"{self._unreadable} blocks or folders could not be read in this run")
         running = state.phase is not ScrubPhase.WAITING
@@ -204,7 +205,7 @@ class ScrubWorker:
                         rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
                         return StepResult(WorkerState.THROTTLED, rest)
         except DamagedRow as error:  # may be permanent, and must not block later runs
-            log.warning("scrub: not all blocks were looked for: %s", error.message)
+            log.warning("scrub: not all blocks could be checked: %s", error.message)
         if self.state is not state:
             return BUSY  # a command changed the state in the meantime
         self._last_probed = None

@@ -111,7 +111,7 @@ class RepairWorker:
 
     def progress(self) -> WorkerProgress:
         _, scanned, fixed = self._numbers()
-        lines = [f"{len(self._suspects)} wait to be looked at again"] if self._suspects else []
+        lines = [f"{len(self._suspects)} waiting to be checked again"] if self._suspects else []
         if self._failure is not None:
             lines.append(f"The scan failed ({self._failure}). Fix the cause and repair again.")
             return WorkerProgress(progress=f"incomplete: {scanned} ({fixed})", freeform=lines)

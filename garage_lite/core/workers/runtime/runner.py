@@ -168,7 +168,7 @@ class WorkerRunner:
         for task in late:
             task.cancel()
         if late:
-            log.warning("%d background workers were cut off at the stop", len(late))
+            log.warning("%d background workers were cancelled at shutdown", len(late))
             await asyncio.wait(late)
 
     def _launch(self, entry: _Entry) -> None:

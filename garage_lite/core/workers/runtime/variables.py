@@ -87,7 +87,7 @@ class LiveVariables:
         """Set a variable. It is in effect and durable on return. Raises InvalidArgument for a bad
         name or value."""
         if name in self.read_only:
-            raise InvalidArgument(f"{name} can only be read")
+            raise InvalidArgument(f"{name} is read-only")
         _check_known(name)
         if name in BANDWIDTHS:
             limit = _bandwidth(name, text)
@@ -119,12 +119,12 @@ def _bandwidth(name: str, text: str) -> BandwidthSchedule:
         limit = BandwidthSchedule.parse(text)
         least = PEER_BANDWIDTH_MIN if name == PEER_BANDWIDTH else 0
         if any(0 < window.rate < least for window in limit.windows):
-            raise ValueError(f"at least {least // 1000}K, or nothing big can be stored")
+            raise ValueError(f"at least {least // 1000}K, otherwise large objects can't be stored")
         return limit
     except ValueError as error:
         raise InvalidArgument(
-            f"{name} takes bytes per second, with hours of the day if you like"
-            f" (0 is no limit): {error}"
+            f"{name} takes bytes per second, optionally with hours of the day (0 means no limit): "
+            f"{error}"
         ) from error
 
 

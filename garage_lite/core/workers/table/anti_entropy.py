@@ -39,6 +39,7 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.sync.digest import SHARDS, Shard
 from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -184,16 +185,19 @@ class AntiEntropyWorker:
         return sum(len(shards) for _, shards in self._queue)
 
     def progress(self) -> WorkerProgress:
-        lines = [f"{self._exchange.moved} rows exchanged since the start"]
+        lines = [f"{format_count(self._exchange.moved, 'row')} exchanged since the start"]
         lookup = self._layout.lookup
         if len(lookup.versions) > 1 and (
             waiting := len(self._pushes.remaining(lookup, self._node))
         ):
-            lines.append(f"{waiting} partitions to push for layout version {self._pushes.number}")
+            lines.append(
+                f"{format_count(waiting, 'partition')} to push for layout version "
+                f"{self._pushes.number}"
+            )
         if self._recovering.reason is not None:
             lines.append(
-                f"recovering {len(self._recovering.remaining())} partitions:"
-                f" {self._recovering.reason}"
+                f"recovering {format_count(len(self._recovering.remaining()), 'partition')}: "
+                f"{self._recovering.reason}"
             )
         return WorkerProgress(queue_length=self.shards_left, freeform=tuple(lines))
 
@@ -374,7 +378,10 @@ class AntiEntropyWorker:
                     self._wanted.update(nodes_of(lookup, shard))
                     return
                 await drop_rows(self._store, shard)
-                log.info("Dropped the rows of partition %d: it is held elsewhere.", shard.partition)
+                log.info(
+                    "Dropped the rows of partition %d: it is now stored on other nodes.",
+                    shard.partition,
+                )
             await asyncio.sleep(0)
         self._digests.forget(lambda shard: not self._holds(shard))
         self._strays_checked_at = checked_at

@@ -11,7 +11,7 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 
 def _backups(context: AdminContext) -> Backups:
     if context.backups is None:
-        raise AdminError("NotImplemented", "This node makes no backups.")
+        raise AdminError("NotImplemented", "Backups are not available on this node.")
     return context.backups
 
 

@@ -198,7 +198,7 @@ async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
     for keys, _ in view.scan(bytes((Table.BLOCK_REF, low[0])) + low, bytes((Table.BLOCK_REF + 1,))):
         found.update(block_of(key) for key in keys if block_of(key).hex().startswith(prefix))
         if len(found) > 1:
-            raise bad_request(f"Several blocks begin with {text}")
+            raise bad_request(f"Several block hashes begin with {text}")
         if not keys or not block_of(keys[-1]).hex().startswith(prefix):
             break
     if not found:

@@ -65,7 +65,7 @@ def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -
         return read([tree_element("Rule", rule) for rule in rules])
     except S3Error as error:
         if error.code == "MalformedXML":
-            raise bad_request(f"{what} are not such rules as S3 knows") from error
+            raise bad_request(f"{what} are not valid S3 rules") from error
         raise AdminError(error.code, error.message) from error
     except CallerError as error:
         raise bad_request(error.message) from error
@@ -115,7 +115,7 @@ def _read_rule(fields: AdminFields) -> RoutingRule:
     redirect = fields.inner("Redirect", _read_redirect)
     fields.end()
     if redirect is None:
-        raise bad_request("a routing rule lacks the field `Redirect`")
+        raise bad_request("a routing rule is missing the field `Redirect`")
     rule = RoutingRule(redirect=redirect)
     prefix, error = condition or (None, None)
     if prefix is not None:

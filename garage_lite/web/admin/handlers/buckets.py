@@ -167,7 +167,7 @@ def _permission_change(
     permissions = fields.inner("permissions", read_permissions)
     fields.end()
     if permissions is None:
-        raise bad_request("the request lacks the field `permissions`")
+        raise bad_request("the request is missing the field `permissions`")
     return bucket.id, existing_key(context, key_id).id, permissions
 
 

@@ -184,9 +184,9 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
     def launch(context: AdminContext) -> None:
         if not quorums_intersect(context.layout.lookup):
             raise bad_request(
-                "This repair removes what nothing leads to. It can't tell that before a layout is"
-                " applied, nor in the consistency modes degraded and dangerous, where a read may"
-                " miss what was written."
+                "This repair deletes unreferenced data. It can't run before a layout is applied, "
+                "or in the consistency modes degraded and dangerous, where a read may miss a "
+                "write."
             )
         tables = context.storage.tables
         _launch(context, RepairWorker(make(tables), tables, context.storage.clock))
@@ -198,7 +198,7 @@ def _launch(context: AdminContext, worker: Worker) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.background.runner.status():
         if status.name == worker.name and status.state is not WorkerState.DONE:
-            raise bad_request(f"{worker.name} runs already.")
+            raise bad_request(f"{worker.name} is already running.")
     context.background.runner.add(worker)
 
 

@@ -32,7 +32,7 @@ async def inspect_object(context: StoreContext, fields: AdminFields) -> Any:
     fields.end()
     name = key.encode()
     if not 0 < len(name) <= KEY_BYTES_MAX:
-        raise bad_request("A key has 1 to 1024 bytes.")
+        raise bad_request("A key must be 1 to 1024 bytes long.")
     uploads = await _first_rows(context, upload_row(bucket.id, name, VersionId(b"")))
     shown = [
         _upload_json(upload_id_of(row), Upload.decode(value))

@@ -110,11 +110,13 @@ def _node(text: str) -> NodeId:
     except ValueError:
         node = b""
     if len(node) != NODE_ID_BYTES:
-        raise bad_request("a node's id is 64 hexadecimal digits")
+        raise bad_request("a node id must be 64 hexadecimal digits")
     return NodeId(node)
 
 
 def _mesh(context: AdminContext) -> Mesh:
     if context.mesh is None:
-        raise AdminError("NotImplemented", "This node has no door to others.")
+        raise AdminError(
+            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
+        )
     return context.mesh

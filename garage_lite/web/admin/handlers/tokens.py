@@ -117,7 +117,7 @@ def _change(fields: AdminFields) -> TokenChange:
     if scope is not None and (
         len(scope) > SCOPE_NAMES_MAX or any(len(each) > SCOPE_CHARS_MAX for each in scope)
     ):
-        raise bad_request(f"`scope` must be at most {SCOPE_NAMES_MAX} names of operations")
+        raise bad_request(f"`scope` must be a list of at most {SCOPE_NAMES_MAX} operation names")
     return TokenChange(
         name=name,
         expires=never or expiration is not None,

@@ -50,9 +50,9 @@ class HealthMonitor:
             try:
                 await self.check()
             except GarageLiteError as error:
-                log.warning("Can't look whether something is wrong: %s", error.message)
+                log.warning("Can't check for problems: %s", error.message)
             except Exception:
-                log.exception("Looking whether something is wrong failed")
+                log.exception("The check for problems failed")
 
     async def check(self) -> list[HealthEvent]:
         """Run one check and return the new events.

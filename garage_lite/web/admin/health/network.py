@@ -28,7 +28,7 @@ async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     keeper, me = context.port_keeper, context.facts.node.hex()
     if keeper is None:
-        raise AdminError("NotImplemented", "This node listens on no port for others.")
+        raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
     if is_open:
         await keeper.open()
     else:
@@ -59,7 +59,9 @@ async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     mesh = context.mesh
     if mesh is None:
-        raise AdminError("NotImplemented", "This node has no door to others.")
+        raise AdminError(
+            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
+        )
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
     responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)

@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
 _METADATA: Final = "metadata_dir"
-DISK_MISSING: Final = "its disk is not there"
+DISK_MISSING: Final = "its disk is missing"
 
 
 async def observe(context: AdminContext) -> Observations:

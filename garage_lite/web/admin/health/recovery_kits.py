@@ -30,7 +30,9 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
     fields.end()
     if context.mesh is None:
-        raise AdminError("NotImplemented", "This node has no door to others.")
+        raise AdminError(
+            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
+        )
     keys = await context.storage.keyring.keys_for_kit()
     kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text), keys)
     random = context.storage.entropy.token

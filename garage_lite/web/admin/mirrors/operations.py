@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 async def _handlers(context: AdminContext) -> Handlers:
     if context.mirrors is None:
-        raise AdminError("NotImplemented", "This node runs no mirrors.")
+        raise AdminError("NotImplemented", "Mirrors are not available on this node.")
     mirrors = await context.mirrors.get()
     from garage_lite.web.admin.mirrors.handlers import Handlers
 

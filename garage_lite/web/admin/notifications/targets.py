@@ -43,11 +43,11 @@ async def set_target(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     if not TARGET_NAME.fullmatch(name):
         raise bad_request(
-            "A target's name has 1 to 64 letters, digits, hyphens and underscores, and does not"
-            " begin with a hyphen."
+            "A target name must have 1 to 64 letters, digits, hyphens and underscores, and must "
+            "not begin with a hyphen."
         )
     if not _TOKEN.fullmatch(token):
-        raise bad_request("A token has at most 2048 ASCII characters and no spaces.")
+        raise bad_request("A token must have at most 2048 ASCII characters and no spaces.")
     _check_url(url, token)
     context.features.require_storable(Feature.NOTIFICATIONS)
     await context.catalog.fetch_latest()
@@ -55,7 +55,7 @@ async def set_target(context: AdminContext, fields: AdminFields) -> Any:
     def changed(before: Any) -> Any:
         after = {**(before or {}), name: {"url": url, "token": token}}
         if len(after) > NOTIFICATION_TARGETS_MAX:
-            raise InvalidArgument(f"A cluster has at most {NOTIFICATION_TARGETS_MAX} targets.")
+            raise InvalidArgument(f"A cluster can have at most {NOTIFICATION_TARGETS_MAX} targets.")
         return after
 
     stored = await cluster_settings(context).change(TARGETS, changed)
@@ -71,7 +71,7 @@ def _check_url(url: str, token: str) -> None:
     if not valid or " " in url or not url.isprintable():
         raise bad_request("The URL must begin with https:// or http://, and have a valid host.")
     if len(url.encode()) > _URL_BYTES_MAX:
-        raise bad_request(f"The URL has at most {_URL_BYTES_MAX} bytes.")
+        raise bad_request(f"The URL can have at most {_URL_BYTES_MAX} bytes.")
     if token and "@" in parts.netloc:
         raise bad_request("Use either a token or a user name in the URL, not both.")
 

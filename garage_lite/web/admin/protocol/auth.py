@@ -89,7 +89,9 @@ class TokenAuthorizer:
         if token is None:
             now_s = self._clock.monotonic_us() / 1e6
             if self._rate_limiter.is_limited(address, now_s):
-                raise AdminError("TooManyRequests", "Too many wrong tokens; try again later.")
+                raise AdminError(
+                    "TooManyRequests", "Too many attempts with an invalid token. Try again later."
+                )
             name = self.configured_name(text)
             if name is not None and _SCOPES[name] in ("*", operation):
                 return text
@@ -101,7 +103,9 @@ class TokenAuthorizer:
                 self._rate_limiter.failed(address, now_s)
                 raise AdminError("AccessDenied", "Invalid bearer token")
         if operation != OWN_TOKEN and not token.allows(operation):
-            raise AdminError("AccessDenied", f"The scope of this token lacks {operation[:100]}")
+            raise AdminError(
+                "AccessDenied", f"The scope of this token does not include {operation[:100]}"
+            )
         return text
 
     async def _refresh_tokens(self, refresh: Callable[[], Awaitable[None]], operation: str) -> None:
@@ -119,7 +123,7 @@ def _bearer(headers: Sequence[str]) -> str:
     if not headers:
         raise AdminError("AccessDenied", "Bearer token must be provided in Authorization header")
     if len(headers) > 1:
-        raise bad_request("There must be one Authorization header.")
+        raise bad_request("The request must have exactly one Authorization header.")
     if not headers[0].startswith(_BEARER):
         raise AdminError("AccessDenied", "Invalid Authorization header")
     return headers[0].removeprefix(_BEARER)

@@ -76,7 +76,7 @@ class WrongMethod(AdminError):
     """The path does not support the request's method. `method` is the one that it supports."""
 
     def __init__(self, what: str, method: str) -> None:
-        super().__init__("MethodNotAllowed", f"{what} answers {method} only.")
+        super().__init__("MethodNotAllowed", f"{what} only supports {method}.")
         self.method = method
 
 

@@ -114,7 +114,7 @@ class AdminFields:
 
     def _required(self, name: str, value: T | None) -> T:
         if value is None:
-            raise Malformed(f"{self._what} lacks the field `{name}`")
+            raise Malformed(f"{self._what} is missing the field `{name}`")
         return value
 
     def _type_error(self, name: str, wanted: str) -> AdminError:

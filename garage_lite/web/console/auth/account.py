@@ -87,7 +87,7 @@ class Account:
             if code != kept:
                 self._write(CODE_NAME, code)
         except OSError as error:
-            raise DataDirError(f"can't keep the setup code in {self.directory}: {error}") from error
+            raise DataDirError(f"can't save the setup code in {self.directory}: {error}") from error
         return code
 
     def is_setup_code(self, code: str) -> bool:
@@ -109,7 +109,7 @@ class Account:
             self._sessions.end_all()
             await self._save()
             await asyncio.to_thread(self._files.remove, f"{self.directory}/{RESET_NAME}")
-        log.warning("The console's password was reset; whoever has the setup code sets a new one")
+        log.warning("The console password was reset. Use the setup code to set a new one.")
 
     # --- the password
 

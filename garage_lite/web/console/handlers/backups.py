@@ -33,7 +33,7 @@ from garage_lite.web.console.state.page import disk_error_text
 def _backups(ctx: RequestContext) -> Backups:
     backups = ctx.node.admin.backups
     if backups is None:
-        raise AdminError("NotImplemented", "This node makes no backups.")
+        raise AdminError("NotImplemented", "Backups are not available on this node.")
     return backups
 
 

@@ -56,7 +56,7 @@ async def _query(ctx: RequestContext, command: str) -> dict[str, Any]:
 async def set_clock(ctx: RequestContext) -> web.StreamResponse:
     now = (await ctx.json()).get("now")
     if not isinstance(now, int | float):
-        raise bad_request("now must be seconds since 1970")
+        raise bad_request("now must be a Unix time in seconds")
     await _run_command(ctx, "set_clock", seconds=int(now))
     return as_json({})
 

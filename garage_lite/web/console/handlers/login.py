@@ -96,7 +96,7 @@ async def choose_language(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     language, back = fields.get("language", ""), fields.get("back", "/")
     if language not in LANGUAGES:
-        raise bad_request("there is no such language")
+        raise bad_request("this language is not supported")
     if not back.startswith("/") or back.startswith(("//", "/\\")):
         back = "/"
     response = see_other(back)

@@ -117,9 +117,9 @@ async def pair(ctx: RequestContext) -> web.StreamResponse:
         case {"host": str() as host, "port": int() as port, "code": str() as code, **more}:
             zone = more.get("zone", "")
         case _:
-            raise bad_request("`host`, `port` and `code` are needed")
+            raise bad_request("`host`, `port` and `code` are required")
     if not isinstance(zone, str) or len(zone) > 100 or not 0 < port < 65_536:
-        raise bad_request("`zone` or `port` can't be read")
+        raise bad_request("`zone` or `port` is not valid")
     roles = ctx.node.admin.layout.history.current.roles
     # The new machine may run a release that does not do this itself.
     zone = existing_spelling(" ".join(zone.split()), {role.zone for role in roles.values()})
@@ -133,7 +133,7 @@ def _operation(name: str) -> Handler:
         try:
             parameters = json.loads(body or b"null")
         except (ValueError, RecursionError) as error:
-            raise bad_request("the body is no valid JSON") from error
+            raise bad_request("the body is not valid JSON") from error
         return as_json(await call(ctx.node.admin, name, parameters))
 
     return do

@@ -54,7 +54,9 @@ async def pair_with(
         raise InvalidArgument("A new box can only be taken in from its own network.")
     mesh = node.admin.mesh
     if mesh is None:
-        raise AdminError("NotImplemented", "This node has no door to others.")
+        raise AdminError(
+            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
+        )
     # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": target.url, "X-Garage-Lite": "1"}
     async with aiohttp.ClientSession(target.url, headers=headers) as session:

@@ -96,8 +96,8 @@ class SingleFileUpdate:
             return place.start_download(product, version, own_file())
         except PermissionError as error:
             raise UpdateRefused(
-                f"The node may not write to {place.directory}, where its program lies. On its"
-                " machine, run as root: garage-lite update FILE"
+                f"The node can't write to {place.directory}, where it is installed. Run this as "
+                "root on its machine: garage-lite update FILE"
             ) from error
 
     def finish_receiving(self, path: str, version: str, head: bytes) -> None:
@@ -180,7 +180,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 async def upload(ctx: RequestContext) -> web.StreamResponse:
     method = update_method(ctx.console)
     if ctx.console.update_lock.locked():
-        raise AdminError("OperationAborted", "Another update is being taken in.")
+        raise AdminError("OperationAborted", "Another update is being uploaded.")
     async with ctx.console.update_lock:
         ctx.console.verified_version = ""
         head = await _receive(ctx, method)
@@ -198,7 +198,7 @@ async def _receive(ctx: RequestContext, method: UpdateMethod) -> UpdateHeader:
     installed = InstalledVersion(__version__, FORMAT, own_architecture(), method.form)
     product = select_artifact(head, installed, no_way_back=not method.rolls_back)
     if not head.embedded_name:
-        raise UpdateRefused("This file is only about an update: choose the bigger one")
+        raise UpdateRefused("This file only describes an update. Choose the larger file.")
     version = head.manifest.version
     receiver = await asyncio.to_thread(method.start_receiving, product, version)
     try:
@@ -219,7 +219,7 @@ async def _read(ctx: RequestContext) -> bytes:
         async with asyncio.timeout(IDLE_SECONDS_MAX):
             return await ctx.request.content.readany()
     except TimeoutError as error:
-        raise bad_request("the upload has stopped") from error
+        raise bad_request("the upload was interrupted") from error
 
 
 async def install(ctx: RequestContext) -> web.StreamResponse:

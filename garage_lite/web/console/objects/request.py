@@ -47,7 +47,7 @@ async def requested_bucket(ctx: RequestContext) -> Bucket:
     """Return the bucket whose id is in the path. Raises AdminError, NoSuchBucket or Unavailable."""
     catalog, wanted = ctx.node.s3.directory, bucket_id(ctx.path_params["bucket"])
     if not ctx.node.s3.has_layout():
-        raise Unavailable("This node has no role yet: there is no place for objects.")
+        raise Unavailable("This node has no role yet, so it can't store objects.")
     await catalog.ensure_fresh()
     try:
         return catalog.bucket_by_id(wanted)
@@ -69,7 +69,7 @@ def key_from(text: object) -> bytes:
     try:
         key = text.encode()
     except UnicodeEncodeError as error:
-        raise bad_request("a key is no valid text") from error
+        raise bad_request("a key is not valid text") from error
     if len(key) > KEY_BYTES_MAX:
         raise KeyTooLong
     return key
@@ -96,6 +96,6 @@ async def send_all(
         if request.transport is not None:
             request.transport.abort()
         if isinstance(error, Exception):
-            raise ConnectionResetError("the answer was broken off") from error
+            raise ConnectionResetError("the response was interrupted") from error
         raise
     return response

@@ -85,7 +85,7 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
     bucket, key = await requested_bucket(ctx), requested_key(ctx)
     size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
-        raise bad_request("`size` must be the file's, in bytes")
+        raise bad_request("`size` must be the file size in bytes")
     request = CreateUploadRequest(bucket, key, INITIATOR, _headers(ctx, key))
     upload_id, _ = await ctx.node.s3.uploads.create(request)
     return as_json({"id": upload_id.hex(), "partBytes": part_bytes(size)})
@@ -96,7 +96,7 @@ async def put_part(ctx: RequestContext) -> web.StreamResponse:
     bucket, key = await requested_bucket(ctx), requested_key(ctx)
     number = ctx.path_params["number"]
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
-        raise InvalidArgument(f"The number of a part is from 1 to {PART_NUMBER_MAX}.")
+        raise InvalidArgument(f"The part number must be between 1 and {PART_NUMBER_MAX}.")
     upload_id = upload_id_from(ctx.path_params["upload"])
     with closing(_body(ctx)) as body:
         request = PartRequest(bucket, key, upload_id, int(number), body)
@@ -142,7 +142,9 @@ def _parse_completion(content: bytes) -> tuple[list[str], int]:
                     return etags, size
     except (ValueError, RecursionError):
         pass
-    raise bad_request("`etags` of the parts and the file's `size` are needed, as JSON")
+    raise bad_request(
+        "the JSON body must contain the `etags` of the parts and the `size` of the file"
+    )
 
 
 async def abort(ctx: RequestContext) -> web.StreamResponse:

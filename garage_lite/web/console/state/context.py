@@ -211,9 +211,9 @@ class RequestContext:
         try:
             found = json.loads(await self.body() or b"{}")
         except (ValueError, RecursionError) as error:
-            raise bad_request(f"the body is no valid JSON: {error}") from error
+            raise bad_request(f"the body is not valid JSON: {error}") from error
         if not isinstance(found, dict):
-            raise bad_request("the body is no JSON object")
+            raise bad_request("the body is not a JSON object")
         return found
 
     async def form(self) -> dict[str, str]:

@@ -55,7 +55,7 @@ async def run_smoke_test(host: str, bucket: str, key: AccessKey, region: str, no
                     excerpt = content[:500].decode("utf-8", "replace")
                     return f"{method}: {response.status} {excerpt}"
                 if method == "GET" and content != CONTENT:
-                    return "GET: another content than the one stored"
+                    return "GET: the content differs from what was uploaded"
     except (ClientError, OSError, TimeoutError) as error:
         return str(error) or type(error).__name__
     return ""

@@ -64,7 +64,9 @@ def step(page: str) -> Callable[[StepHandler], Handler]:
         async def guarded(ctx: RequestContext) -> web.StreamResponse:
             progress, machine = ctx.console.progress, ctx.console.machine
             if progress is None or machine is None:
-                raise AdminError("NoSuchEndpoint", "This node was set up by its configuration.")
+                raise AdminError(
+                    "NoSuchEndpoint", "This node was set up with a configuration file."
+                )
             if machine.restorer.progress is not None:
                 return see_other(PROGRESS_PAGE)
             if machine.failure or not progress.may_show(page):

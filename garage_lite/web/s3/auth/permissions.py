@@ -73,7 +73,9 @@ def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPer
 
 
 def _no_permission(permission: RequiredPermission) -> AccessDenied:
-    return AccessDenied(f"Access Denied. This key has no {permission.value} right on the bucket.")
+    return AccessDenied(
+        f"Access Denied. This key does not have {permission.value} permission on the bucket."
+    )
 
 
 def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
@@ -83,7 +85,7 @@ def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
     """
     expected = request.header(header)
     if expected is not None and not bucket.permissions_of(expected) & Permission.OWNER:
-        raise AccessDenied("Access Denied. The bucket has another owner than expected.")
+        raise AccessDenied("Access Denied. The bucket owner is not the expected one.")
 
 
 def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:

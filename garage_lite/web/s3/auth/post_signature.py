@@ -87,7 +87,7 @@ def _verify_v4(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Ver
         )
     signed_at = seconds_of(timestamp)
     if signed_at is None or not -CLOCK_SKEW_SECONDS_MAX <= now_s - signed_at <= PRESIGN_SECONDS_MAX:
-        raise AccessDenied("Invalid according to Policy: x-amz-date is not of the last week.")
+        raise AccessDenied("Invalid according to Policy: x-amz-date is not within the last week.")
     key_id, date, region, _ = claimed
     key, secret = verifier.secret_of(key_id)
     signing_key = verifier.signing_keys.get(secret, date, region)

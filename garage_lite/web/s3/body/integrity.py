@@ -193,7 +193,7 @@ def _additional(
         return algorithm, None, name
     value = decode_checksum(algorithm, headers[name])
     if value is None:
-        raise BadDigest(f"The {algorithm} you specified is no such checksum.")
+        raise BadDigest(f"The {algorithm} you specified is not a valid checksum.")
     return algorithm, value, None
 
 
@@ -205,7 +205,7 @@ def check_checksum_supported(header: str) -> None:
 
 def _unsupported_checksum() -> S3Error:
     return S3Error(
-        "NotImplemented", f"Of checksums only {', '.join(DIGEST_BYTES)} are implemented."
+        "NotImplemented", f"Only these checksums are supported: {', '.join(DIGEST_BYTES)}."
     )
 
 

@@ -154,7 +154,9 @@ def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
         if key is None:
             raise malformed_xml()
         if any(map(values.get, _UNSUPPORTED_CONDITIONS)):
-            raise S3Error("NotImplemented", "The only condition of a deletion here is the ETag.")
+            raise S3Error(
+                "NotImplemented", "A conditional delete supports only the ETag as its condition."
+            )
         etag = values.get("ETag")
         condition = WriteCondition(if_match=etag) if etag else None
         wanted.append(DeleteKey(key.encode(), values.get("VersionId") or None, condition))

@@ -42,7 +42,7 @@ class Endpoint:
         if not self.secret_access_key or not self.secret_access_key.isprintable():
             raise InvalidArgument("The secret access key is empty or has control characters.")
         if self.region and not REGION.fullmatch(self.region):
-            raise InvalidArgument("A region consists of letters, digits, dots and dashes.")
+            raise InvalidArgument("A region may contain only letters, digits, dots and dashes.")
         if self.addressing not in ADDRESSING_STYLES:
             raise InvalidArgument("The addressing style must be auto, path or virtual.")
         if self.addressing == "virtual" and _is_address(urlsplit(url).hostname or ""):

@@ -95,8 +95,8 @@ class EtagCheck:
             )
         elif self._expected[1]:
             self._transfer.note(
-                "The source did not tell the part sizes. The multipart ETag was kept, but the"
-                " content was not verified against it."
+                "The source did not report the part sizes. The multipart ETag was kept, but the "
+                "content was not verified against it."
             )
         else:
             self._compare([md5], headers)

@@ -20,6 +20,7 @@ from garage_lite.core import errors
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.plurals import format_count
 from garage_lite.web.transfer.client import errors as remote
 from garage_lite.web.transfer.client.backoff import Backoff
 from garage_lite.web.transfer.client.s3 import S3Client
@@ -123,7 +124,9 @@ class ImportJob:
                 await self._persist(partial(self._garage.take_the_rest, names))
                 self._keep_key_notes()
         if failed := [bucket for bucket in record.buckets if bucket.state is State.FAILED]:
-            others = f" {len(failed) - 1} more bucket(s) failed." if failed[1:] else ""
+            others = (
+                f" {format_count(len(failed) - 1, 'more bucket')} failed." if failed[1:] else ""
+            )
             raise FatalError(f"Bucket {failed[0].name}: {failed[0].error}{others}")
 
     def _source(self, name: str, versions: bool) -> RemoteSource:

@@ -82,7 +82,12 @@ class ImportRecord:
         others = (text for one in self.buckets if one is not bucket for _, text in one.notes)
         if notes and sum(map(len, others)) > SETTINGS_CHARS_MAX:
             notes = [(kind, "The bucket is public.") for kind, _ in notes if kind == Kind.PUBLIC]
-            notes.append((Kind.WARNING.value, "The report is full. Import it alone for its notes."))
+            notes.append(
+                (
+                    Kind.WARNING.value,
+                    "The report is full. Import this bucket separately to see its notes.",
+                )
+            )
         bucket.notes = notes
 
     def has_settings_of(self, other: ImportRecord) -> bool:

@@ -115,7 +115,7 @@ class RemoteSource:
                     raise ObjectError(_LISTED_BUT_MISSING) from None
                 return ()
         if head.size is None or head.modified_ms is None:
-            raise ObjectError("The source does not tell the object's size and time.")
+            raise ObjectError("The source does not report the object's size and time.")
         return (Entry(key, head.size, head.etag, head.modified_ms),)
 
     @contextlib.contextmanager

@@ -43,8 +43,8 @@ class Settings:
     def __post_init__(self) -> None:
         if not _NAME.fullmatch(self.name):
             raise InvalidArgument(
-                "A mirror's name has up to 63 lower-case letters, digits, dots, dashes and"
-                " underscores, and starts with a letter or a digit."
+                "A mirror name must have at most 63 lowercase letters, digits, dots, dashes and "
+                "underscores, and start with a letter or a digit."
             )
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,254}", self.remote_bucket):
             raise InvalidArgument("The name of the remote bucket is not valid.")

@@ -135,11 +135,11 @@ class Mirrors:
         async with self._changing:
             if settings.name in self.by_name or settings.name in self.damaged:
                 raise InvalidArgument(
-                    f"A mirror named {settings.name!r} exists already. Change it, or choose"
-                    " another name."
+                    f"A mirror named {settings.name!r} already exists. Change it, or choose "
+                    "another name."
                 )
             if len(self.by_name) >= MIRRORS_MAX:
-                raise InvalidArgument(f"A node has at most {MIRRORS_MAX} mirrors.")
+                raise InvalidArgument(f"A node can have at most {MIRRORS_MAX} mirrors.")
             for name, other in self.by_name.items():
                 if settings.overlaps(other.record.settings):
                     raise InvalidArgument(

@@ -35,8 +35,8 @@ class GarageTakeover:
         """Read the list of buckets, and check that it belongs to the server of the S3 key."""
         if self._source_key_id not in await self.admin.key_ids():
             raise errors.Refused(
-                f"The Admin API does not know the access key {self._source_key_id}, so it belongs"
-                " to another server than the S3 address."
+                f"The Admin API does not know the access key {self._source_key_id}, so it belongs "
+                "to a different server from the S3 address."
             )
         self._listed = await self.admin.buckets()
         self._by_name = {name: each for each in self._listed for name in each.global_aliases}

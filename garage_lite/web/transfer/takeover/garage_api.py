@@ -67,7 +67,7 @@ def check_admin_access(url: str, token: str) -> str:
     if path not in ("", "v1", "v2"):
         raise InvalidArgument(f"The address of the Admin API must have no path. Use {server}.")
     if not re.fullmatch(r"[ -~]+", token):
-        raise InvalidArgument("The admin token is empty, or has characters that no token has.")
+        raise InvalidArgument("The admin token is empty or contains invalid characters.")
     return server
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from garage_lite.core.text.plurals import format_count
+
 NOTES_MAX: Final = 30
 """Notes about one bucket, or about all keys."""
 _TEXT_CHARS_MAX: Final = 500
@@ -59,7 +61,9 @@ class Notes:
     def summary(self) -> list[Note]:
         notes = list(self._notes)
         if self._left_out:
-            notes.append(Note(Kind.WARNING.value, f"{self._left_out} more notes are not shown."))
+            notes.append(
+                Note(Kind.WARNING.value, f"{format_count(self._left_out, 'more note')} not shown.")
+            )
         if self._taken:
             names = (f"{what} ({n})" if n else what for what, n in self._taken.items())
             notes.append(Note(Kind.TAKEN.value, f"Taken over: {', '.join(names)}."))

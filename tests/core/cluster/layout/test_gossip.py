@@ -137,7 +137,7 @@ async def test_two_who_remove_each_other_get_one_layout(tmp_path: Path, at_once:
         await asyncio.gather(*applying, return_exceptions=True)
     else:
         await first.layout.apply(2)
-        with pytest.raises(InvalidArgument, match="was applied from another node"):
+        with pytest.raises(InvalidArgument, match="was applied on another node"):
             await second.layout.apply(2)
     assert not first.layout.history.forks(second.layout.history)
     await street.exchange()

@@ -91,7 +91,7 @@ async def test_a_changed_replication_factor_comes_with_the_next_version(
     await layout.use_single_node(100 * GB)
     with caplog.at_level(logging.WARNING):
         layout = load(disk, copies=2)
-    assert "has replication factor 1, the configuration 2" in caplog.text
+    assert "has replication factor 1, but the configuration has 2" in caplog.text
     assert layout.history.current.copies == 1
     await layout.stage({THERE: NodeRole("dc2", 100 * GB)})
     assert (await layout.preview())[1].replication_factor == 2
@@ -112,7 +112,7 @@ async def test_blocks_may_have_fewer_copies_than_metadata(
     await configured(Parameters(2)).apply(1)
     with caplog.at_level(logging.WARNING):
         layout = configured(Parameters(2, 1))
-    assert "has data replication factor 2, the configuration 1" in caplog.text
+    assert "has data replication factor 2, but the configuration has 1" in caplog.text
     await layout.apply(2)
     newest = layout.history.current
     assert (newest.copies, newest.data_copies) == (2, 1)

@@ -94,7 +94,7 @@ def test_a_block_in_a_wrong_folder_is_told() -> None:
     files.make_directory("/one/00/00")
     files.rename(path, f"/one/00/00/{path.rpartition('/')[2]}")
     _, findings, _ = checked(files, values, {named(plain) for plain in CONTENTS})
-    assert [each.text for each in findings.reported] == ["in a wrong folder"]
+    assert [each.text for each in findings.reported] == ["in the wrong folder"]
 
 
 def test_a_disk_that_is_not_mounted_is_told_in_plain_words() -> None:

@@ -142,4 +142,4 @@ async def test_a_lone_node_takes_its_clock_after_a_while(monkeypatch: pytest.Mon
         clock.later_us = GRACE_US
         alone.check()
         assert alone.is_sane()
-        assert "no peer shows another" in a.running.warnings.alarms["clock"]
+        assert "no peer has reported its time" in a.running.warnings.alarms["clock"]

@@ -279,17 +279,17 @@ async def test_what_a_node_does_not_relay(monkeypatch: pytest.MonkeyPatch) -> No
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
         for target, message in (
-            (key_from_seed(b"9" * 32).node, "not linked"),
-            (a.id, "not linked"),
-            (b"short", "names no node"),
-            (None, "names no node"),
+            (key_from_seed(b"9" * 32).node, "not connected"),
+            (a.id, "not connected"),
+            (b"short", "no target node"),
+            (None, "no target node"),
         ):
             with pytest.raises(PeerFailed, match=message):
                 await b.running.call(a.id, "mesh/relay", target, stream=nothing())
         with pytest.raises(PeerFailed, match="no stream"):
             await b.running.call(a.id, "mesh/relay", c.id)
         monkeypatch.setattr(relay, "RELAYS_OF_ONE_MAX", 0)
-        with pytest.raises(PeerFailed, match="as much as it may"):
+        with pytest.raises(PeerFailed, match="limit of relayed connections"):
             await b.running.call(a.id, "mesh/relay", c.id, stream=nothing())
         assert a.running._relays.carried == 0
 
@@ -387,7 +387,7 @@ async def test_a_command_line_may_call_the_operations_alone() -> None:
     async with nodes(1) as (a,), RpcClient(a.peer, SECRET, SystemEntropy()) as client:
         assert await client.call(JSON_API, "hello") == "hello"
         for endpoint in ("echo", "mesh/gossip", "mesh/ping", "nothing"):
-            with pytest.raises(PeerFailed, match="greet first"):
+            with pytest.raises(PeerFailed, match="must be sent first"):
                 await client.call(endpoint, None)
         assert not a.running.connected()
 
@@ -398,7 +398,7 @@ async def test_wrong_secret_says_so_on_both_sides(caplog: pytest.LogCaptureFixtu
         await b.start(network_key=b"x" * 32)
         with pytest.raises(Unreachable, match="rpc_secret"):
             await b.running.connect_to(a.peer)
-        await until(lambda: "does not hold this cluster's rpc_secret" in caplog.text)
+        await until(lambda: "does not have this cluster's rpc_secret" in caplog.text)
         assert not a.running.connected()
 
 
@@ -416,7 +416,7 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
         assert copy.id == b.id
         await copy.start()
         try:
-            with pytest.raises(PeerFailed, match="Two nodes have the one identity"):
+            with pytest.raises(PeerFailed, match="Two nodes have the same identity"):
                 await copy.running.connect_to(a.peer)
             await until(lambda: b.running.warnings.alarms)
             assert not copy.running.connected()
@@ -424,7 +424,7 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
             assert not b.running.warnings.has_duplicate_id(), "it was there first"
         finally:
             await copy.stop()
-        lines = [line for line in caplog.text.splitlines() if "Two nodes have the one" in line]
+        lines = [line for line in caplog.text.splitlines() if "Two nodes have the same" in line]
         assert len(lines) == 2
         assert all(f"at {address_of(b)} and at 127.0.0.1:" in line for line in lines)
 
@@ -440,7 +440,7 @@ async def test_a_refused_twin_is_one_until_it_is_accepted(
         await copy.start()
         try:
             await until(copy.running.warnings.has_duplicate_id)
-            with pytest.raises(PeerFailed, match="Two nodes have the one identity"):
+            with pytest.raises(PeerFailed, match="Two nodes have the same identity"):
                 await a.running.connector._dial_at(b.id, [address_of(copy)])
             assert copy.running.warnings.has_duplicate_id(), (
                 "who calls and hangs up accepts nothing"
@@ -488,8 +488,8 @@ async def test_garbage_and_half_handshakes_harm_nobody(caplog: pytest.LogCapture
         assert await b.can_call(a)
         await until(lambda: a.running.warnings.refused_links == 4)
         assert [line for line in caplog.messages if "Refused" in line] == [
-            "Refused a connection from 127.0.0.1: it does not hold this cluster's rpc_secret, or is"
-            " no node at all"
+            "Refused a connection from 127.0.0.1: it does not have this cluster's rpc_secret, or is"
+            " not a Garage Lite node"
         ]
 
 

@@ -101,7 +101,7 @@ async def test_a_busy_node_is_not_lost() -> None:
         await a.running.connect_to(b.peer)
 
         async def busy(request: RpcRequest) -> Any:
-            raise PeerFailed("Busy", "this node has too much to do", 503)
+            raise PeerFailed("Busy", "this node is overloaded", 503)
 
         b.running._endpoints.handlers[PING] = busy
         await asyncio.sleep(1)
@@ -198,8 +198,8 @@ async def test_a_flood_of_links_from_one_peer_leaves_one(
 @pytest.mark.parametrize(
     ("sent", "why"),
     [
-        (b"\0" * 100, "a frame was damaged"),
-        (b"\xff" * 100_000, "a frame of 4294967295 bytes was announced"),
+        (b"\0" * 100, "a frame was corrupted"),
+        (b"\xff" * 100_000, "a frame of 4294967295 bytes exceeds the maximum length"),
     ],
 )
 async def test_garbage_after_the_handshake_is_told_in_one_line(
@@ -214,7 +214,7 @@ async def test_garbage_after_the_handshake_is_told_in_one_line(
                 if greets:
                     await bad.call(HELLO, Hello(bytes(BOOT_BYTES), 1, (), 0).to_wire())
                 link = bad.session._link
-                if "announced" in why:  # make the receiver expect wide frames
+                if "maximum length" in why:  # make the receiver expect wide frames
                     link.enable_wide_frames(wide_cipher_names())
                     link.send(b"\0")
                 assert link._transport is not None
@@ -243,7 +243,7 @@ async def test_who_holds_the_secret_and_is_no_node_keeps_none_out(
         await a.running.admission.admit(c.id)
         await c.running.connect_to(a.peer)
         await full_mesh([a, b, c])
-        assert len([line for line in caplog.messages if "no place left" in line]) == 1
+        assert len([line for line in caplog.messages if "too many connections" in line]) == 1
 
 
 async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
@@ -268,7 +268,7 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
             assert await good.can_call(a)
             await until(lambda: key.node not in a.running.connected())
             (line,) = (each for each in caplog.messages if "Lost node" in each)
-            assert f"{key.node.hex()[:16]} at 127.0.0.1: the node does not answer" in line
+            assert f"{key.node.hex()[:16]} at 127.0.0.1: the node stopped responding" in line
             budget = a.running._server.budget
             await until(lambda: budget.try_acquire(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN))
             budget.release(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)

@@ -79,6 +79,6 @@ def test_a_disk_that_hiccups_is_no_reason_for_a_new_identity(
 
 def test_a_directory_that_cannot_be_had(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(DataDirError, match="can't keep the node's key in"):
+    with pytest.raises(DataDirError, match="can't save the node's key in"):
         load_or_create_node_key(FILES, str(tmp_path / "file" / "meta"), ENTROPY)
     assert load_node_key(FILES, str(tmp_path)) is None

@@ -129,7 +129,7 @@ async def test_values_come_back() -> None:
         ("caller", "NoSuchBucket", 400, "no bucket x"),
         ("node", "QuorumNotReached", 503, "1 of 2"),
         ("coded", "Teapot", 418, "short and stout"),
-        ("bug", "InternalError", 500, "an internal error; the node's log says more"),
+        ("bug", "InternalError", 500, "an internal error occurred; see the node's log for details"),
     ],
 )
 async def test_errors_come_back(kind: str, code: str, status: int, message: str) -> None:

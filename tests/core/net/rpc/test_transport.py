@@ -125,7 +125,7 @@ async def test_the_wildcard_takes_ipv4_and_ipv6() -> None:
 
 async def test_wrong_secret() -> None:
     async with serving() as server:
-        with pytest.raises(Unreachable, match="its rpc_secret is another one"):
+        with pytest.raises(Unreachable, match="its rpc_secret is different"):
             await server.dial(secret=b"x" * 32)
         await server.refused(1)
         assert not server.users

@@ -60,8 +60,8 @@ def test_it_tells_nothing_without_them(text: str) -> None:
 def test_a_damaged_one_says_so(text: str) -> None:
     for damaged, told in (
         (text[:-40], "damaged"),
-        (text.replace("GLK1", "GLK"), "no recovery kit"),
-        ("x" * (KIT_CHARS_MAX + 1), "no recovery kit"),
+        (text.replace("GLK1", "GLK"), "not a Garage Lite recovery kit"),
+        ("x" * (KIT_CHARS_MAX + 1), "not a Garage Lite recovery kit"),
         ("\nGLK1\né", "damaged"),
         (_with([2, b""]), "newer"),
         (_with([1, bytes(16), 10**9, 16384, bytes(99)]), "damaged"),

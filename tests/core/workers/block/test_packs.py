@@ -135,7 +135,7 @@ def test_the_worker_indexes_what_the_start_left(monkeypatch):
         node.disk.open("/data/garage-lite-marker", OpenMode.CREATE).close()
         node = await Node.open(node.disk)
         files, worker = node.store.files, PackWorker(node.store, node.store.files)
-        assert "1 pack files are left to index" in worker.progress().freeform
+        assert "1 pack file left to index" in worker.progress().freeform
         await check(node, CONTENTS[:1])
         for ask in (files.get, lambda block: files.absent([block])):
             with pytest.raises(StorageFailed, match="still indexing"):

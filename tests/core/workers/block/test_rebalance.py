@@ -57,7 +57,7 @@ def test_every_block_comes_home() -> None:
         await node.close()
         again = await Node.open(node.disk, TWO)
         assert await away_from_home(again) == 0
-        assert "0 stay" in worker.progress().freeform[0]
+        assert "0 not moved" in worker.progress().freeform[0]
 
     run(scenario())
 

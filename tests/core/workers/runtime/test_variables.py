@@ -52,7 +52,7 @@ def test_variables_are_checked_and_kept() -> None:
         node.variables.read_only["scrub-last-completed"] = lambda: "never"
         assert node.variables.get("scrub-last-completed") == "never"
         assert node.variables.all()["scrub-last-completed"] == "never"
-        with pytest.raises(InvalidArgument, match="only be read"):
+        with pytest.raises(InvalidArgument, match="is read-only"):
             await node.variables.set("scrub-last-completed", "2026-01-01")
         again = LiveVariables(node.state)
         assert again.get(RESYNC_BANDWIDTH) == "2M 08:00-23:00"

@@ -81,7 +81,7 @@ async def test_bad_layout_changes_are_refused(lone: Lone) -> None:
         ([{"id": other, **ROLE, "capacity": 12}], "at least 1K"),
         ([{"id": other, **ROLE, "capacity": 1.5}], "whole number"),
         ([{"id": other, "remove": False}], "Invalid layout change"),
-        ([{"id": other, "capacity": 5000}], "lacks the field `zone`"),
+        ([{"id": other, "capacity": 5000}], "is missing the field `zone`"),
         ([{"id": other, **ROLE, "speed": 3}], "unknown fields: speed"),
         (["x"], "must be a JSON object"),
     ):

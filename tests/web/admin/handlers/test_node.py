@@ -142,7 +142,7 @@ async def test_repairs(lone: Lone, kind: Any) -> None:
 async def test_a_repair_that_a_node_refuses(lone: Lone) -> None:
     parameters = {"node": "self", "body": {"repairType": "versions"}}
     answer = await lone.do("LaunchRepairOperation", parameters)
-    words = "This repair removes what nothing leads to."
+    words = "This repair deletes unreferenced data."
     assert answer["error"][HERE.hex()].startswith(f"InvalidRequest (400): {words}")
 
 
@@ -181,7 +181,7 @@ async def test_one_repair_of_a_kind_at_a_time(lone: Lone) -> None:
     await lone.here("LaunchRepairOperation", {"repairType": "rebalance"})
     parameters = {"node": "self", "body": {"repairType": "rebalance"}}
     again = await lone.do("LaunchRepairOperation", parameters)
-    assert "runs already" in again["error"][HERE.hex()]
+    assert "is already running" in again["error"][HERE.hex()]
 
 
 async def test_what_the_rpc_port_serves(lone: Lone) -> None:

@@ -87,7 +87,7 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     deadline = time.monotonic() + JOINED_SECONDS_MAX
     while True:  # the appliance rate-limits attempts
         status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code.lower()})
-        if status != 503 or "wait two seconds" not in told["message"]:
+        if status != 503 or "Wait two seconds" not in told["message"]:
             break
         assert time.monotonic() < deadline
         time.sleep(0.5)
@@ -141,7 +141,7 @@ def test_a_join_string_is_shown_before_it_is_used(node: ConsoleNode) -> None:
     status, told = visitor.ask("POST", "/api/pairing/look", asked)
     assert (status, told["fault"]) == (409, "expired")
     status, told = visitor.ask("POST", "/api/pairing/read", {"joinString": "GL1ABC"})
-    assert status == 400 and "typing error" in told["message"]
+    assert status == 400 and "has a typo" in told["message"]
     assert visitor.ask("GET", "/api/nearby") == (200, [])
     status, kit = visitor.ask("POST", "/api/recovery-kit")
     assert status == 200 and len(kit["phrase"].split()) == 6

@@ -62,5 +62,5 @@ def read_enabled(fields: AdminFields) -> bool:
     given, enabled = fields.has("enabled"), fields.flag("enabled")
     fields.end()
     if not given:
-        raise bad_request("the request lacks the field `enabled`")
+        raise bad_request("the request is missing the field `enabled`")
     return enabled

@@ -44,7 +44,7 @@ def _read_switch(context: AdminContext, fields: AdminFields, name: str) -> bool:
     given, enabled = fields.has(name), fields.flag(name)
     fields.end()
     if not given:
-        raise bad_request(f"the request lacks the field `{name}`")
+        raise bad_request(f"the request is missing the field `{name}`")
     if enabled:
         context.features.require_storable(Feature.ENCRYPTION)
     return enabled

@@ -78,7 +78,7 @@ async def set_router_web_ports(context: AdminContext, fields: AdminFields) -> An
     is_given, is_open = fields.has("open"), fields.flag("open")
     fields.end()
     if not is_given:
-        raise bad_request("the request lacks the field `open`")
+        raise bad_request("the request is missing the field `open`")
     service = await load_service(context)
     forwarding = service.ports.forwarding
     if service.settings is None:

@@ -32,7 +32,7 @@ _FLAGS: Final = {
 
 async def load_service(context: AdminContext) -> HttpsService:
     if context.https is None:
-        raise AdminError("NotImplemented", "This node serves no HTTPS.")
+        raise AdminError("NotImplemented", "HTTPS is not available on this node.")
     return await asyncio.shield(context.https.load())
 
 

@@ -1,0 +1,4 @@
+"""Formatting of the English texts that users read.
+
+plurals     a count with its noun
+"""
