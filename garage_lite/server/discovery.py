@@ -56,7 +56,10 @@ class PeerRegistry(Protocol):
     """A service registry in which nodes publish their addresses."""
 
     async def nodes(self) -> list[Peer]:
-        """Return the registered nodes. Raises DirectoryFailed or WireDamaged."""
+        """Return the registered nodes that could be read.
+
+        Raises DirectoryFailed or WireDamaged if no part of the registry could be read.
+        """
         ...
 
     async def publish(self, own: Advertisement) -> None:
@@ -133,10 +136,24 @@ class ConsulRegistry:
             _tls(config.ca_cert, config.client_cert, config.client_key, config.tls_skip_verify),
             lambda: dict(token),
         )
+        self._failing: set[HttpCall] = set()
+        """The queries whose failure has been logged."""
 
     async def nodes(self) -> list[Peer]:
-        responses = [await self._http.call(query) for query in self._consul.queries()]
-        return [peer for content in responses for peer in read_consul(content)]
+        queries = self._consul.queries()
+        peers: list[Peer] = []
+        errors: dict[HttpCall, NodeError] = {}
+        for query in queries:
+            try:
+                peers += read_consul(await self._http.call(query))
+            except NodeError as error:
+                errors[query] = error
+        if errors.keys() == set(queries):
+            raise errors[queries[0]]
+        for query in errors.keys() - self._failing:
+            log.warning("Discovery skips a datacenter: %s", errors[query])
+        self._failing = set(errors)
+        return peers
 
     async def publish(self, own: Advertisement) -> None:
         await self._http.call(self._consul.register(own))
@@ -159,11 +176,25 @@ class KubernetesRegistry:
         return read_kubernetes(await self._http.call(self._kubernetes.query()))
 
     async def publish(self, own: Advertisement) -> None:
+        """Register this node, even if the definition cannot be created: an administrator may have
+        installed it."""
+        crd_error = None
         if not self._crd_exists:
-            await self._http.call(make_crd())
+            try:
+                await self._http.call(make_crd())
+                self._crd_exists = True
+            except DirectoryFailed as error:
+                crd_error = error
+        try:
+            found = await self._http.call(self._kubernetes.lookup(own.node), allow_404=True)
+            await self._http.call(self._kubernetes.publish(own, found))
+        except DirectoryFailed as error:
+            if crd_error is None:
+                raise
+            raise DirectoryFailed(f"{crd_error.message}; then {error.message}") from error
+        if crd_error is not None:
             self._crd_exists = True
-        found = await self._http.call(self._kubernetes.lookup(own.node), allow_404=True)
-        await self._http.call(self._kubernetes.publish(own, found))
+            log.info("Discovery uses the existing GarageNode definition: %s", crd_error)
 
     async def withdraw(self, node: NodeId) -> None:
         """Do nothing. As in Garage, the resource stays and is replaced when the node returns."""
@@ -196,6 +227,9 @@ def _tls(
             context.verify_mode = ssl.CERT_NONE
         elif ca is not None:
             context.load_verify_locations(ca)
+            # Python 3.13 and later reject a CA without the keyUsage extension by default. Older
+            # MicroK8s and EKS clusters have such a CA, and kubectl accepts it.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if certificate is not None:
             context.load_cert_chain(certificate, key)
     except (OSError, ssl.SSLError) as error:
@@ -241,16 +275,20 @@ class Discovery:
     async def _run(self) -> None:
         while True:
             for registry in self._registries:
-                try:
-                    await self._poll(registry)
-                except NodeError as error:
-                    self._mesh.warnings.log_once(f"Discovery fails: {error}")
+                # A node that may not register can still find the others and connect to them.
+                for step in (self._publish, self._read):
+                    try:
+                        await step(registry)
+                    except NodeError as error:
+                        self._mesh.warnings.log_once(f"Discovery fails: {error}")
             await asyncio.sleep(ROUND_SECONDS)
 
-    async def _poll(self, registry: PeerRegistry) -> None:
+    async def _publish(self, registry: PeerRegistry) -> None:
         own = self._mesh.published_addresses()
         if own:
             key = self._mesh.key.node
             await registry.publish(Advertisement(key, self._hostname, own[0]))
+
+    async def _read(self, registry: PeerRegistry) -> None:
         for peer in await registry.nodes():
             self._mesh.discovered(peer)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -83,7 +84,8 @@ class Catalog:
         elif path.endswith("agent/service/register"):
             self.services[body["ID"]] = {**body, "Node": "127.0.0.1"}
         elif "deregister" in path:
-            self.services.pop(body["ServiceID"] if body else path.rpartition("/")[2])
+            assert not body or "ServiceID" not in body, "the catalog node would stay"
+            self.services.pop(body["Node"] if body else path.rpartition("/")[2])
         else:
             return [
                 {
@@ -182,8 +184,6 @@ def certificate(tmp_path: Path, name: str) -> tuple[str, str]:
 
 
 async def test_consul_over_tls_with_certificates_on_both_sides(tmp_path: Path) -> None:
-    import ssl
-
     server, client = certificate(tmp_path, "server"), certificate(tmp_path, "client")
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=client[0])
     context.verify_mode = ssl.CERT_REQUIRED
@@ -299,3 +299,80 @@ async def test_a_failing_directory_is_complained_of_once(caplog: pytest.LogCaptu
         await until(lambda: "Discovery fails" in caplog.text)
         await discovery.stop()
         assert caplog.text.count("Discovery fails") == 1
+
+
+async def test_a_node_that_may_not_register_still_finds_the_others() -> None:
+    catalog = Catalog()
+
+    def read_only(fake: FakeServer, request: web.BaseRequest, body: Any) -> Any:
+        if request.method != "GET":
+            return web.Response(status=403, text="Permission denied")
+        return catalog.answer(fake, request, body)
+
+    async with serving(catalog.answer) as fake, serving(read_only) as limited, nodes(2) as (a, b):
+        own = Advertisement(a.running.key.node, "a", a.running.published_addresses()[0])
+        await ConsulRegistry(ConsulConfig(fake.url, "garage")).publish(own)
+        discovery = Discovery(b.running, [ConsulRegistry(ConsulConfig(limited.url, "garage"))], "b")
+        discovery.start()
+        await full_mesh([a, b])
+        await discovery.stop()
+
+
+async def test_a_failing_datacenter_is_skipped_and_logged_once(caplog) -> None:
+    catalog = Catalog()
+
+    def answer(fake: FakeServer, request: web.BaseRequest, body: Any) -> Any:
+        if request.query.get("dc") == "down":
+            return web.Response(status=500, text="No path to datacenter")
+        return catalog.answer(fake, request, body)
+
+    async with serving(answer) as fake:
+        registry = ConsulRegistry(ConsulConfig(fake.url, "garage", datacenters=("down", "up")))
+        await registry.publish(OWN)
+        for _ in range(2):
+            assert [peer.node for peer in await registry.nodes()] == [NODE]
+    assert caplog.text.count("No path to datacenter") == 1
+
+
+async def test_kubernetes_without_the_right_to_create_the_definition() -> None:
+    objects, installed = Objects(), []
+
+    def answer(fake: FakeServer, request: web.BaseRequest, body: Any) -> Any:
+        if request.method == "PATCH":
+            return web.Response(status=403, text="forbidden")
+        return objects.answer(fake, request, body) if installed else web.Response(status=404)
+
+    async with serving(answer) as fake:
+        api = KubernetesApi(fake.url, None, None)
+        registry = KubernetesRegistry(KubernetesConfig("default", "garage", False), api)
+        with pytest.raises(DirectoryFailed, match="403 forbidden.*404"):
+            await registry.publish(OWN)
+        installed.append(True)
+        await registry.publish(OWN)
+        assert [peer.node for peer in await registry.nodes()] == [NODE]
+
+
+async def test_a_cluster_ca_without_key_usage_is_accepted(tmp_path: Path, monkeypatch) -> None:
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
+    for command in (
+        f"{new} -subj /CN=ca -keyout ca.key -out ca.crt",
+        f"{new} -subj /CN=api -CA ca.crt -CAkey ca.key -keyout api.key -out api.crt"
+        " -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1",
+    ):
+        await asyncio.to_thread(
+            subprocess.run, command.split(), cwd=tmp_path, check=True, capture_output=True
+        )
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(tmp_path / "api.crt", tmp_path / "api.key")
+    default_context = ssl.create_default_context
+
+    def as_in_python_3_13() -> ssl.SSLContext:
+        context = default_context()
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", as_in_python_3_13)
+    async with serving(Objects().answer, server) as fake:
+        api = KubernetesApi(fake.url, None, str(tmp_path / "ca.crt"))
+        registry = KubernetesRegistry(KubernetesConfig("default", "garage", True), api)
+        assert await registry.nodes() == []

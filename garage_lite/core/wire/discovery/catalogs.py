@@ -82,7 +82,8 @@ class Consul:
         name = _consul_name(node)
         if self.by_agent:
             return HttpCall("PUT", f"/v1/agent/service/deregister/{quote(name)}")
-        return HttpCall("PUT", "/v1/catalog/deregister", {"Node": name, "ServiceID": name})
+        # Without a ServiceID, Consul removes the service and the catalog node made for it.
+        return HttpCall("PUT", "/v1/catalog/deregister", {"Node": name})
 
 
 def _consul_name(node: NodeId) -> str:
