@@ -15,7 +15,7 @@ from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
+from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.bucket_restore import BucketRestores, RestoreServices
 from garage_lite.node import Node
@@ -115,16 +115,15 @@ def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
     bound = mesh.bound
     if not isinstance(bound, TcpAddress):
         return None
-    return PortMapper(router_finder(node), lambda: bound.port)
+    return PortMapper(router_finder(node), lambda: bound.port, mesh.announce_mapped_address)
 
 
 def router_finder(node: Node) -> Callable[[], Router | None]:
     """Return a function that returns the network's current router, if there is one."""
-    nonce = node.platform.entropy.token(NONCE_BYTES)
 
     def router() -> Router | None:
         host = gateway(node.platform.files)
-        return None if host is None else Router(host, nonce)
+        return None if host is None else Router(host, mapping_nonce(node.key.secret, host))
 
     return router
 

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.pairing.invitation import decode
 from tests.clients.conftest import need
 from tests.cluster.home_router import FRIEND, INSIDE, OUTSIDE, homes
 from tests.cluster.machines import Machine, can_make_namespaces
@@ -44,6 +46,8 @@ def test_a_friend_comes_in_by_the_port_that_the_router_opened(tmp_path: Path) ->
             assert not is_let_in(places.friend, box.rpc_port)
             granted = call(box, "SetRouterPort", '{"open": true}')
             assert granted["host"] == OUTSIDE and granted["seconds"] > 600
+            invited = decode(box.cli("node", "invite", "-q").strip()).addresses
+            assert TcpAddress(OUTSIDE, granted["port"]) in invited
             friend.cli("node", "connect", f"{box.id()}@{OUTSIDE}:{granted['port']}")
             cluster.until(lambda: box.connections() == friend.connections() == 1)
 

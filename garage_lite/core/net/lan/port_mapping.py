@@ -12,17 +12,22 @@ from typing import Final, TypeVar
 
 from garage_lite.core.errors import BadContent, Unavailable
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import (
     RESPONSE_BYTES_MAX,
     ROUTER_PORT,
     Mapping,
     OtherProtocol,
+    has_lost_mappings,
+    pcp_announce_request,
     pcp_request,
     pmp_address_request,
     pmp_request,
     read_pcp,
+    read_pcp_epoch,
     read_pmp,
     read_pmp_address,
+    read_pmp_epoch,
 )
 
 log = logging.getLogger("garage_lite.core.cluster.router")
@@ -33,8 +38,12 @@ FIRST_WAIT_SECONDS: Final = 0.25
 """Timeout of the first attempt. It doubles with each attempt (RFC 6886, section 3.1)."""
 TRIES: Final = 5
 CHECK_SECONDS: Final = 10.0
+EPOCH_SECONDS: Final = 60.0
+"""Interval between checks whether the router has restarted and lost the mapping."""
+FIRST_RETRY_SECONDS: Final = 30.0
+"""Delay after the first failure, which doubles up to RETRY_SECONDS. After a power cut, the router
+often starts later than the node."""
 RETRY_SECONDS: Final = 600.0
-"""Delay before a retry after a failure."""
 
 
 class NoRouter(Unavailable):
@@ -64,21 +73,24 @@ class Router:
         """
         self._address, self._nonce = (host, port), nonce
 
-    async def map(self, port: int, seconds: int = MAPPED_SECONDS) -> Mapping:
-        """Request a mapping of a TCP port for `seconds`. Raises NoRouter, RouterRefused."""
+    async def map(self, port: int, seconds: int = MAPPED_SECONDS, external: int = 0) -> Mapping:
+        """Request a mapping of a TCP port for `seconds`, preferably to the port `external`.
+
+        Raises NoRouter, RouterRefused.
+        """
         loop = asyncio.get_running_loop()
         transport, protocol = await loop.create_datagram_endpoint(
             _ResponseProtocol, remote_addr=self._address
         )
         try:
             own_host = str(transport.get_extra_info("sockname")[0])
-            request = pcp_request(own_host, port, seconds, self._nonce)
+            request = pcp_request(own_host, port, seconds, self._nonce, external)
             try:
                 return await self._request(
                     transport, protocol, request, lambda data: read_pcp(data, port, self._nonce)
                 )
             except OtherProtocol:
-                ask = pmp_request(port, seconds)
+                ask = pmp_request(port, seconds, external)
                 mapping = await self._request(
                     transport, protocol, ask, lambda data: read_pmp(data, port)
                 )
@@ -99,6 +111,19 @@ class Router:
         )
         try:
             return await self._request(transport, protocol, pmp_address_request(), read_pmp_address)
+        finally:
+            transport.close()
+
+    async def epoch(self, is_pcp: bool) -> int:
+        """Ask for the seconds since the router last lost its mappings. Raises NoRouter."""
+        transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(
+            _ResponseProtocol, remote_addr=self._address
+        )
+        try:
+            if is_pcp:
+                request = pcp_announce_request(str(transport.get_extra_info("sockname")[0]))
+                return await self._request(transport, protocol, request, read_pcp_epoch)
+            return await self._request(transport, protocol, pmp_address_request(), read_pmp_epoch)
         finally:
             transport.close()
 
@@ -131,10 +156,25 @@ class Router:
 class PortMapper:
     """A task that keeps a port mapped for as long as that is wanted."""
 
-    def __init__(self, router: Callable[[], Router | None], port: Callable[[], int | None]) -> None:
+    def __init__(
+        self,
+        router: Callable[[], Router | None],
+        port: Callable[[], int | None],
+        announce: Callable[[TcpAddress | None], None] | None = None,
+    ) -> None:
         """Create the task. `router` returns the network's current router, and `port` the port to
-        map."""
-        self._router, self._port = router, port
+        map.
+
+        `announce` is called with the external address after each request. If it is given, a renewal
+        asks for the external port that was announced last, instead of the number of `port`.
+        """
+        self._router, self._port, self._announce = router, port, announce
+        self._lock = asyncio.Lock()
+        """Keeps a renewal from overtaking a deletion."""
+        self._external_port = 0
+        self._granted = self._checked = 0.0
+        """Times of the last grant and of the last check of the epoch."""
+        self._retry_seconds = FIRST_RETRY_SECONDS
         self._task: asyncio.Task[None] | None = None
         self._due = 0.0
         """Time of the next request, on the event loop's clock."""
@@ -154,33 +194,68 @@ class PortMapper:
 
     async def open(self) -> Mapping:
         """Request the mapping now. Raises Unavailable."""
-        router, port = self._router(), self._port()
-        if router is None or port is None:
-            raise NoRouter("This network has no router that could be asked.")
-        self.mapping = None
-        try:
-            mapping = await router.map(port)
-        except OSError as error:
-            raise NoRouter(f"The router can't be asked: {error.strerror}.") from error
-        self._due = asyncio.get_running_loop().time() + mapping.seconds / 2
-        self.mapping = mapping
-        return mapping
+        async with self._lock:
+            try:
+                mapping = await self._map(MAPPED_SECONDS)
+            except Unavailable:
+                self._set(None)
+                raise
+            self._granted = self._checked = asyncio.get_running_loop().time()
+            self._due = self._granted + mapping.seconds / 2
+            self._retry_seconds = FIRST_RETRY_SECONDS
+            self._set(mapping)
+            return mapping
 
     async def close(self) -> None:
         """Ask the router to delete the mapping, ignoring failures."""
-        granted, self.mapping = self.mapping, None
-        router, port = self._router(), self._port()
-        if granted is not None and router is not None and port is not None:
-            with contextlib.suppress(Unavailable, OSError):
-                await router.map(port, 0)
+        async with self._lock:
+            if self.mapping is not None:
+                self._set(None)
+                with contextlib.suppress(Unavailable):
+                    await self._map(0)
+
+    async def _map(self, seconds: int) -> Mapping:
+        router, port = await asyncio.to_thread(self._router), self._port()
+        if router is None or port is None:
+            raise NoRouter("This network has no router that could be asked.")
+        try:
+            return await router.map(port, seconds, self._external_port)
+        except OSError as error:
+            raise NoRouter(f"The router can't be asked: {error.strerror}.") from error
+
+    def _set(self, mapping: Mapping | None) -> None:
+        self.mapping = mapping
+        if self._announce is not None:
+            if mapping is not None:
+                self._external_port = mapping.port
+            self._announce(None if mapping is None else mapping.address)
+
+    async def _is_lost(self) -> bool:
+        """Return whether the router reports that it has lost the mapping. Asks it at most once in
+        EPOCH_SECONDS."""
+        mapping, granted, loop = self.mapping, self._granted, asyncio.get_running_loop()
+        if mapping is None or loop.time() - self._checked < EPOCH_SECONDS:
+            return False
+        self._checked = loop.time()
+        router = await asyncio.to_thread(self._router)
+        if router is None:
+            return False
+        try:
+            epoch = await router.epoch(mapping.is_pcp)
+        except (Unavailable, OSError) as error:
+            log.debug("the router does not report its epoch: %s", error)
+            return False
+        is_current = self.mapping is mapping
+        return is_current and has_lost_mappings(mapping.epoch, epoch, loop.time() - granted)
 
     async def _renew_forever(self, wanted: Callable[[], bool], warning: str) -> None:
+        loop = asyncio.get_running_loop()
         while True:
-            now = asyncio.get_running_loop().time()
-            if wanted() and now >= self._due:
-                self._due = now + RETRY_SECONDS
+            if wanted() and (loop.time() >= self._due or await self._is_lost()):
                 try:
                     await self.open()
                 except Unavailable as error:
                     log.warning("%s: %s", warning, error.message)
+                    self._due = loop.time() + self._retry_seconds
+                    self._retry_seconds = min(2 * self._retry_seconds, RETRY_SECONDS)
             await asyncio.sleep(CHECK_SECONDS)

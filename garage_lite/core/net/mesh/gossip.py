@@ -23,6 +23,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Admission, StateStore
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.ports import Clock
+from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import read_members
 from garage_lite.core.wire.peer_book import FORGET_MS, PeerBook
@@ -72,6 +73,8 @@ class Gossip:
         self._dirty = False
         """Whether the peer book has unsaved changes."""
         self._turn = 0
+        self._own: list[Any] = []
+        """The gossip about this node itself: one entry, or none."""
         admission.on_change(self._mark_members_changed)
 
     def load(self, state_store: StateStore) -> None:
@@ -109,13 +112,23 @@ class Gossip:
         self._dirty = True
         self._news.set()
 
+    def announce(self, me: NodeId, address: TcpAddress | None) -> None:
+        """Gossip an address of this node that its hellos may not have carried, or stop doing so."""
+        own = [] if address is None else [[me, 0, [[str(address), 0]]]]
+        if own != self._own:
+            self._own = own
+            self._news.set()
+
+    def _entries(self, only: Collection[NodeId] | None = None) -> list[Any]:
+        return [*self._book.gossip(self._now_ms(), only), *self._own]
+
     def _mark_members_changed(self) -> None:
         self._members_changed = True
         self._news.set()
 
     async def exchange_with(self, node: NodeId) -> None:
         """Exchange the full state with a node. Failures are left to the link to handle."""
-        await self._send(node, [ALL, self._book.gossip(self._now_ms()), self._members()])
+        await self._send(node, [ALL, self._entries(), self._members()])
 
     async def _send(self, node: NodeId, message: list[Any]) -> None:
         try:
@@ -128,7 +141,7 @@ class Gossip:
         """Merge a peer's gossip and respond. Raises WireDamaged if it is malformed."""
         match request.payload:
             case [what, *_] if what == ALL:
-                response = [NEWS, self._book.gossip(self._now_ms()), self._members()]
+                response = [NEWS, self._entries(), self._members()]
             case _:
                 response = [NEWS, [], []]
         await self._merge(request.payload)
@@ -163,7 +176,7 @@ class Gossip:
         changed, self._changed = self._changed, set()
         members = self._members() if self._members_changed else []
         self._members_changed = False
-        news = [NEWS, self._book.gossip(self._now_ms(), changed), members]
+        news = [NEWS, self._entries(changed), members]
         await asyncio.gather(*(self._send(node, news) for node in self._connected()))
 
     def _members(self) -> list[Any]:

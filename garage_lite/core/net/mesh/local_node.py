@@ -64,6 +64,8 @@ class LocalNode:
         self.boot = entropy.token(BOOT_BYTES)
         self.bound = settings.bound
         """The listening address, with the actual port once the mesh has started."""
+        self.mapped: TcpAddress | None = None
+        """The external address that the router forwards to this node, if any."""
         self.facts: dict[str, Callable[[], Any]] = {WIDE_CIPHERS_FACT: wide_cipher_names}
         """The function that returns the current value of each fact, by name."""
 
@@ -72,6 +74,9 @@ class LocalNode:
 
         `link_host` is the local address of the link on which they will be sent.
         """
+        return self._with_mapped(self._configured_addresses(link_host))
+
+    def _configured_addresses(self, link_host: str | None) -> tuple[TcpAddress, ...]:
         machine = self._machine_hosts()
         settings = self.settings
         return advertised_addresses(
@@ -81,13 +86,20 @@ class LocalNode:
     def published_addresses(self) -> tuple[TcpAddress, ...]:
         """Return this node's addresses for nodes that have no link to it yet, most likely first.
 
-        Configured addresses come first, followed by all addresses of the machine.
+        Configured addresses come first, followed by all addresses of the machine and then the
+        router's.
         """
-        found = dict.fromkeys(self.own_addresses())
+        found = dict.fromkeys(self._configured_addresses(None))
         bound = self.bound
         if isinstance(bound, TcpAddress) and bound.host in WILDCARDS:
             found |= dict.fromkeys(TcpAddress(host, bound.port) for host in self._machine_hosts())
-        return tuple(found)[:ADDRESSES_MAX]
+        return self._with_mapped(tuple(found))
+
+    def _with_mapped(self, addresses: tuple[TcpAddress, ...]) -> tuple[TcpAddress, ...]:
+        """Return at most ADDRESSES_MAX addresses, always including the router's."""
+        if self.mapped is None or self.mapped in addresses[:ADDRESSES_MAX]:
+            return addresses[:ADDRESSES_MAX]
+        return (*addresses[: ADDRESSES_MAX - 1], self.mapped)
 
     def hello(self, link: Link, serial: int) -> Hello:
         bound = self.bound

@@ -222,6 +222,14 @@ class Mesh:
         """Return this node's addresses for nodes that have no link to it yet, most likely first."""
         return self._local.published_addresses()
 
+    def announce_mapped_address(self, address: TcpAddress | None) -> None:
+        """Set the external address that the router forwards to this node.
+
+        Connected peers learn it at once. Hellos and invitations include it from now on.
+        """
+        self._local.mapped = address
+        self._gossip.announce(self.key.node, address)
+
     async def connect_to(self, peer: Peer) -> None:
         """Admit a node and connect to it, at an administrator's request.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
+import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from ipaddress import IPv4Address
@@ -13,9 +14,16 @@ import pytest
 
 from garage_lite.core.net.lan import port_mapping as router_module
 from garage_lite.core.net.lan.port_mapping import NoRouter, PortMapper, Router
-from garage_lite.core.wire.discovery.port_mapping import RouterRefused, gateway_of
+from garage_lite.core.wire.address import Peer, TcpAddress
+from garage_lite.core.wire.discovery.port_mapping import (
+    Mapping,
+    RouterRefused,
+    gateway_of,
+    has_lost_mappings,
+    mapping_nonce,
+)
 from garage_lite.system import SystemEntropy
-from tests.core.net.mesh.mesh_world import until
+from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes, until
 
 OUTSIDE = "8.8.4.4"
 MAPPED = bytes(10) + b"\xff\xff"
@@ -29,6 +37,9 @@ class Gateway(asyncio.DatagramProtocol):
         self.open: dict[int, int] = {}
         """Lifetime in seconds of each mapped port."""
         self.transport: asyncio.DatagramTransport | None = None
+        self.epoch = 7
+        self.epoch_queries = 0
+        self.suggested: list[int] = []
         self.deaf = 0
         """Number of upcoming requests to drop."""
 
@@ -46,6 +57,10 @@ class Gateway(asyncio.DatagramProtocol):
     def answer(self, data: bytes) -> bytes:
         if data[0] == 2 and not self.pcp:
             return struct.pack("!BBHI", 0, 128, 1, 7)
+        if data[:2] == b"\2\0":
+            assert len(data) == 24
+            self.epoch_queries += 1
+            return struct.pack("!BBBBII", 2, 0x80, 0, 0, 0, self.epoch) + bytes(12)
         if data[0] == 2:
             assert len(data) == 60 and data[1] == 1 and data[8:20] == MAPPED
             assert str(IPv4Address(data[20:24])) == "127.0.0.1"
@@ -53,16 +68,18 @@ class Gateway(asyncio.DatagramProtocol):
             nonce, protocol = data[24:36], data[36]
             inner, outer = struct.unpack("!HH", data[40:44])
             assert protocol == 6
+            self.suggested.append(outer)
             self.grant(inner, seconds)
-            head = struct.pack("!BBBBII", 2, 0x81, 0, self.result, seconds, 7) + bytes(12)
+            head = struct.pack("!BBBBII", 2, 0x81, 0, self.result, seconds, self.epoch) + bytes(12)
             host = MAPPED + IPv4Address(OUTSIDE).packed
             return head + nonce + struct.pack("!B3xHH", 6, inner, outer + 1) + host
         if data == b"\0\0":
-            return struct.pack("!BBHI", 0, 128, 0, 7) + IPv4Address(OUTSIDE).packed
+            self.epoch_queries += 1
+            return struct.pack("!BBHI", 0, 128, 0, self.epoch) + IPv4Address(OUTSIDE).packed
         version, operation, _, inner, outer, seconds = struct.unpack("!BBHHHI", data)
         assert (version, operation) == (0, 2)
         self.grant(inner, seconds)
-        return struct.pack("!BBHIHHI", 0, 130, self.result, 7, inner, outer, seconds)
+        return struct.pack("!BBHIHHI", 0, 130, self.result, self.epoch, inner, outer, seconds)
 
     def grant(self, port: int, seconds: int) -> None:
         if seconds and not self.result:
@@ -97,10 +114,22 @@ async def test_a_port_is_opened_and_closed(pcp: bool, outer: int) -> None:
         assert not granted
 
 
-@pytest.mark.parametrize("pcp", [True, False])
-async def test_a_router_that_refuses_says_why(pcp: bool) -> None:
-    async with router_of(Gateway(pcp, result=2)) as router:
-        with pytest.raises(RouterRefused, match="does not allow"):
+@pytest.mark.parametrize(
+    ("pcp", "result", "reason"),
+    [
+        (True, 2, "do not allow"),
+        (False, 2, "do not allow"),
+        (True, 3, "does not understand"),
+        (False, 3, "not connected"),
+        (True, 4, "does not support"),
+        (False, 4, "any more ports"),
+        (True, 7, "not connected"),
+        (True, 99, "error 99"),
+    ],
+)
+async def test_a_router_that_refuses_says_why(pcp: bool, result: int, reason: str) -> None:
+    async with router_of(Gateway(pcp, result)) as router:
+        with pytest.raises(RouterRefused, match=reason):
             await router.map(3901)
 
 
@@ -142,3 +171,64 @@ def test_the_gateway_is_read_where_linux_shows_it() -> None:
     cable = "eth0\t00000000\tFE01A8C0\t0003\t0\t0\t100\t00000000\t0\t0\t0\n"
     assert gateway_of(head + lan + wifi + cable) == "192.168.1.254"
     assert gateway_of(head + lan) is None and gateway_of("") is None
+
+
+@pytest.mark.parametrize("pcp", [True, False])
+async def test_the_mapping_returns_after_the_router_restarts(pcp, monkeypatch) -> None:
+    monkeypatch.setattr(router_module, "CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(router_module, "EPOCH_SECONDS", 0.0)
+    gateway = Gateway(pcp)
+    gateway.epoch = 86_400
+    async with router_of(gateway) as router:
+        mapper = PortMapper(lambda: router, lambda: 3901)
+        await mapper.open()
+        gateway.open.clear()
+        gateway.epoch = 0
+        mapper.start(lambda: True)
+        await until(lambda: gateway.open)
+        await mapper.stop()
+    assert gateway.epoch_queries
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "elapsed", "is_lost"),
+    [
+        (100, 160, 60, False),
+        (100, 99, 0, False),
+        (100, 3600, 3600, False),
+        (100, 30, 60, True),
+        (10, 500, 3000, True),
+        (100, 9000, 60, True),
+    ],
+)
+def test_an_epoch_that_does_not_follow_the_clock_means_a_restart(before, now, elapsed, is_lost):
+    assert has_lost_mappings(before, now, elapsed) is is_lost
+
+
+def test_the_nonce_depends_only_on_the_node_and_the_router() -> None:
+    one, other = bytes(64), bytes(range(64))
+    inputs = [(one, "10.0.0.1"), (one, "10.0.0.1"), (one, "10.0.0.2"), (other, "10.0.0.1")]
+    nonces = {mapping_nonce(*each) for each in inputs}
+    assert len(nonces) == 3 and {len(each) for each in nonces} == {12}
+
+
+async def test_peers_and_invitations_get_the_granted_address(monkeypatch) -> None:
+    monkeypatch.setattr(sys.modules[__name__], "OUTSIDE", "127.0.0.9")
+    gateway, granted = Gateway(True), TcpAddress("127.0.0.9", 3902)
+    async with router_of(gateway) as router, nodes(2) as (a, b):
+        mesh = a.running
+        await mesh.connect_to(Peer(b.running.key.node, address_of(b)))
+        await full_mesh([a, b])
+        before = mesh.published_addresses()
+        mapper = PortMapper(lambda: router, lambda: 3901, mesh.announce_mapped_address)
+        await mapper.open()
+        assert (await mesh.invite(60)).addresses == (*before, granted)
+        await until(lambda: granted in b.running.book.addresses(mesh.key.node))
+        await mapper.close()
+        assert gateway.suggested[0] == 3901 and gateway.suggested[-1] == granted.port
+        assert (await mesh.invite(60)).addresses == before
+
+
+def test_a_router_without_an_address_gives_none_to_announce() -> None:
+    assert Mapping("0.0.0.0", 3901, 60).address is None
+    assert Mapping("2001:db8::1", 3901, 60).address == TcpAddress("2001:db8::1", 3901)
