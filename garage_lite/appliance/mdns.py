@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final
 
 from garage_lite import __version__
-from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.disk.fs.interfaces import local_links, machine_hosts
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.mdns import MdnsResponder
@@ -52,7 +52,8 @@ async def advertising_mdns(
         facts = {"v": __version__, "st": "new" if console.is_new else "ok"}
         if node is not None:
             facts |= mesh_attributes(node.admin.mesh)
-        return ServiceInfo(instance, port, facts, tuple(machine_hosts(console.files)))
+        hosts = tuple(machine_hosts(console.files))
+        return ServiceInfo(instance, port, facts, hosts, local_links(console.files, hosts))
 
     # A user who named the machine garage-attic will look for that name. Any other machine is
     # advertised as garage.

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.wire.address import Address, TcpAddress
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX
@@ -34,6 +34,40 @@ def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
         if len(fields) >= 6 and fields[3] == _GLOBAL_SCOPE and len(fields[0]) == 32:
             hosts.append(str(ipaddress.IPv6Address(bytes.fromhex(fields[0]))))
     return [host for host in hosts if not ipaddress.ip_address(host).is_loopback]
+
+
+class LocalLink(NamedTuple):
+    """The addresses of one interface, and the IPv4 subnets that it reaches without a gateway."""
+
+    hosts: tuple[str, ...]
+    subnets: tuple[ipaddress.IPv4Network, ...]
+
+    def includes(self, host: str) -> bool:
+        return any(ipaddress.ip_address(host) in subnet for subnet in self.subnets)
+
+
+def local_links(hosts: Sequence[str], route_table: str, if_inet6: str) -> tuple[LocalLink, ...]:
+    """Group the machine's addresses by interface, given the text of /proc/net/route and if_inet6.
+
+    Two interfaces in one subnet both get all IPv4 addresses of that subnet. An interface without an
+    IPv4 subnet is left out.
+    """
+    subnets: dict[str, list[ipaddress.IPv4Network]] = {}
+    for fields in map(str.split, route_table.splitlines()[1:]):
+        if len(fields) >= 8 and fields[2] == "00000000" and fields[7] != "00000000":
+            try:
+                base, mask = (ipaddress.IPv4Address(bytes.fromhex(fields[n])[::-1]) for n in (1, 7))
+                subnet = ipaddress.IPv4Network(f"{base}/{mask}")
+            except ValueError:
+                continue
+            subnets.setdefault(fields[0], []).append(subnet)
+    links = []
+    for name, found in subnets.items():
+        lines = [line for line in if_inet6.splitlines() if line.split()[-1:] == [name]]
+        ipv6, link = machine_hosts("", "\n".join(lines)), LocalLink((), tuple(found))
+        own = tuple(host for host in hosts if host in ipv6 or link.includes(host))
+        links.append(link._replace(hosts=own))
+    return tuple(link for link in links if link.hosts)
 
 
 def advertised_addresses(

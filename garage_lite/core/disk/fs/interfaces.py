@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.limits import MIB
@@ -22,6 +23,13 @@ def machine_hosts(files: Files) -> list[str]:
     """
     return interfaces.machine_hosts(
         _text(files, f"{NETWORK}/fib_trie"), _text(files, f"{NETWORK}/if_inet6")
+    )
+
+
+def local_links(files: Files, hosts: Sequence[str]) -> tuple[interfaces.LocalLink, ...]:
+    """Group the machine's addresses `hosts` by interface."""
+    return interfaces.local_links(
+        hosts, _text(files, f"{NETWORK}/route"), _text(files, f"{NETWORK}/if_inet6")
     )
 
 

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Final, cast
 
 from garage_lite.core.net.rpc.sockets import MulticastSocket, multicast_socket
@@ -60,6 +61,7 @@ class MdnsResponder:
         self._conflicts: list[tuple[str, DnsMessage]] = []
         """Source address and message of each claim to this node's name. The source may be a new
         address of this machine."""
+        self._is_stale = False
         self._listed_ms = self._queried_ms = -BROWSE_MS
 
     @property
@@ -90,12 +92,16 @@ class MdnsResponder:
         self._listed_ms = now_ms
         return self._neighbours.now(now_ms)
 
+    def refresh_soon(self) -> None:
+        """Announce a change of this node's description at the next tick."""
+        self._is_stale = True
+
     async def _run(self) -> None:
         refreshed_ms = -REFRESH_MS
         while True:
             now_ms = self._now_ms()
-            if self._conflicts or now_ms - refreshed_ms >= REFRESH_MS:
-                refreshed_ms = now_ms
+            if self._conflicts or self._is_stale or now_ms - refreshed_ms >= REFRESH_MS:
+                refreshed_ms, self._is_stale = now_ms, False
                 await self._refresh(now_ms)
             if self._announcer is not None:
                 self._handle_conflicts(self._announcer, now_ms)
@@ -130,7 +136,12 @@ class MdnsResponder:
     def _send(self, messages: list[DnsMessage]) -> None:
         if self._socket is not None:
             for message in messages:
-                self._socket.send(encode(message))
+                self._socket.send_each(partial(self._encoded, message))
+
+    def _encoded(self, message: DnsMessage, host: str) -> bytes:
+        """Encode a message for the network of the address `host`."""
+        announcer = self._announcer
+        return encode(message if announcer is None else announcer.for_network(message, host))
 
     def _on_datagram(self, data: bytes, place: tuple[str, int]) -> None:
         try:
@@ -138,7 +149,7 @@ class MdnsResponder:
         except BadMessage:
             return
         now_ms = self._now_ms()
-        self._neighbours.received(message, now_ms)
+        self._neighbours.received(message, now_ms, place[0])
         if self._announcer is None:
             return
         if message.is_response:
@@ -146,9 +157,9 @@ class MdnsResponder:
                 self._conflicts.append((place[0], message))
             return
         legacy = place[1] != self._port
-        for answer in self._announcer.received(message, now_ms, legacy=legacy):
+        for answer in self._announcer.received(message, now_ms, legacy=legacy, source=place[0]):
             if answer.unicast and self._transport is not None:
-                self._transport.sendto(encode(answer.message), place)
+                self._transport.sendto(self._encoded(answer.message, place[0]), place)
             else:
                 self._send([answer.message])
 

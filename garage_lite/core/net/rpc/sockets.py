@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -146,11 +146,15 @@ class MulticastSocket:
 
     def send(self, data: bytes) -> None:
         """Send a datagram on each interface. If it cannot be sent immediately, it is dropped."""
+        self.send_each(lambda _: data)
+
+    def send_each(self, data: Callable[[str], bytes]) -> None:
+        """Like `send`, with the datagram `data(host)` for the interface with the address `host`."""
         for host in self._joined:
             with contextlib.suppress(OSError):
                 interface = socket.inet_aton(host)
                 self.socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, interface)
-                self.socket.sendto(data, (self._group, self._port))
+                self.socket.sendto(data(host), (self._group, self._port))
 
 
 def multicast_socket(group: str, port: int) -> MulticastSocket:

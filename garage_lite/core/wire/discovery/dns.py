@@ -8,6 +8,7 @@ BadMessage. Names are tuples of labels, because a label may contain dots.
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final
@@ -21,6 +22,7 @@ PTR: Final = 12
 TXT: Final = 16
 AAAA: Final = 28
 SRV: Final = 33
+NSEC: Final = 47
 ANY: Final = 255
 
 MESSAGE_BYTES_MAX: Final = 9000
@@ -122,6 +124,17 @@ def address_record(name: Name, host: str, ttl: int) -> DnsRecord:
     if ":" in host:
         return DnsRecord(name, AAAA, IPv6Address(host).packed, ttl, unique=True)
     return DnsRecord(name, A, IPv4Address(host).packed, ttl, unique=True)
+
+
+def nsec_record(name: Name, types: Iterable[int], ttl: int) -> DnsRecord:
+    """Return the record that says that `name` has no types but these, of which there must be at
+    least one (RFC 6762, section 6.1)."""
+    present = set(types)
+    bitmap = bytearray(max(present) // 8 + 1)
+    for type in present:
+        bitmap[type // 8] |= 0x80 >> type % 8
+    data = name_bytes(name) + bytes((0, len(bitmap))) + bitmap
+    return DnsRecord(name, NSEC, data, ttl, unique=True)
 
 
 # --- decoding

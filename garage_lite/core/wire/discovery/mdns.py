@@ -16,14 +16,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from ipaddress import ip_address
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.wire.discovery.dns import (
+    AAAA,
     ANY,
+    NSEC,
     PTR,
     SRV,
     TXT,
+    A,
     DnsMessage,
     DnsQuestion,
     DnsRecord,
@@ -31,12 +35,14 @@ from garage_lite.core.wire.discovery.dns import (
     address_record,
     host_of,
     name_bytes,
+    nsec_record,
     same_name,
     srv_data,
     target_of,
     txt_data,
     txt_of,
 )
+from garage_lite.core.wire.interfaces import LocalLink
 
 SERVICE: Final[Name] = ("_garage-lite", "_tcp", "local")
 _ALL_SERVICES: Final[Name] = ("_services", "_dns-sd", "_udp", "local")
@@ -69,6 +75,21 @@ class ServiceInfo:
     facts: dict[str, str]
     hosts: tuple[str, ...]
     """IP addresses."""
+    links: tuple[LocalLink, ...] = ()
+    """The networks that these addresses are on. Empty if the system does not report them."""
+
+    def hosts_seen_from(self, source: str) -> tuple[str, ...]:
+        """Return the addresses that are valid on the network of the IPv4 address `source` (RFC
+        6762, section 6.2), or all addresses if that network is unknown."""
+        found = [host for link in self.links if link.includes(source) for host in link.hosts]
+        return tuple(dict.fromkeys(found)) or self.hosts
+
+    def is_on_link(self, source: str) -> bool:
+        """Return whether the IPv4 address `source` is on one of this machine's networks."""
+        address = ip_address(source)
+        if address.is_loopback or address.is_link_local or source in self.hosts:
+            return True
+        return any(link.includes(source) for link in self.links)
 
 
 class MdnsResponse(NamedTuple):
@@ -131,10 +152,15 @@ class Announcer:
             self.phase, self._sent, self.due_ms = MdnsPhase.ANNOUNCING, 0, now_ms
 
     def received(
-        self, message: DnsMessage, now_ms: int, *, legacy: bool = False
+        self, message: DnsMessage, now_ms: int, *, legacy: bool = False, source: str | None = None
     ) -> list[MdnsResponse]:
-        """Return the responses to a message. `legacy` means that its source was not the mDNS
-        port."""
+        """Return the responses to a message from the address `source`.
+
+        `legacy` means that it did not come from the mDNS port. Such a query is answered by unicast,
+        and therefore only on the machine's own networks (RFC 6762, section 5.5).
+        """
+        if legacy and source is not None and not self.offer.is_on_link(source):
+            return []
         if message.is_response:
             if self.is_conflict(message):
                 if self.phase is MdnsPhase.PROBING:
@@ -142,23 +168,47 @@ class Announcer:
                 self._restart_probing(now_ms)
             return []
         if self.phase is MdnsPhase.PROBING:
-            self._break_tie(message, now_ms)
+            self._break_tie(message, now_ms, source)
             return []
         wanted = [record for record in self._records() if _is_wanted(record, message)]
+        absent = _absent_types(self.host, self.offer.hosts)
+        present = {ANY, *(record.type for record in self._addresses())}
+        if any(same_name(q.name, self.host) and q.type not in present for q in message.questions):
+            wanted += absent
         if not wanted:
             return []
         if legacy:
             records = tuple(replace(each, unique=False, ttl=LEGACY_TTL_S) for each in wanted)
-            return [
-                MdnsResponse(DnsMessage(message.questions, records, (), (), True, message.id), True)
-            ]
+            response = DnsMessage(message.questions, records, (), (), True, message.id)
+            return [MdnsResponse(response, True)]
         if not message.authority and now_ms - self._answered_ms < SECOND_MS:
             return []  # all hosts have just received the response
         self._answered_ms = now_ms
-        additional = tuple(record for record in self._records() if record not in wanted)
+        additional = tuple(record for record in (*self._records(), *absent) if record not in wanted)
         return [
             MdnsResponse(DnsMessage(answers=tuple(wanted), additional=additional, is_response=True))
         ]
+
+    def for_network(self, message: DnsMessage, source: str) -> DnsMessage:
+        """Return one of this node's messages as it is sent on the network of the address `source`:
+        without the addresses of other networks, such as a container bridge or a VPN."""
+        hosts = self.offer.hosts_seen_from(source)
+        if hosts == self.offer.hosts:
+            return message
+
+        def valid(records: Iterable[DnsRecord]) -> Iterator[DnsRecord]:
+            for record in records:
+                if record.type == NSEC:
+                    yield replace(record, data=_absent_types(record.name, hosts)[0].data)
+                elif host_of(record) in (None, *hosts):
+                    yield record
+
+        return replace(
+            message,
+            answers=tuple(valid(message.answers)),
+            authority=tuple(valid(message.authority)),
+            additional=tuple(valid(message.additional)),
+        )
 
     def is_conflict(self, message: DnsMessage) -> bool:
         """Return whether the message maps this node's host name to a foreign address."""
@@ -172,14 +222,18 @@ class Announcer:
     def _restart_probing(self, now_ms: int) -> None:
         self.phase, self._sent, self.due_ms = MdnsPhase.PROBING, 0, now_ms + PROBE_MS
 
-    def _break_tie(self, message: DnsMessage, now_ms: int) -> None:
+    def _break_tie(self, message: DnsMessage, now_ms: int, source: str | None) -> None:
         """Break the tie between simultaneous probes for one name (RFC 6762, 8.2).
 
         The host with the greater addresses wins. The loser probes again after one second and then
         receives a conflicting response.
         """
         theirs = [record for record in message.authority if same_name(record.name, self.host)]
-        if theirs and _order(theirs) > _order(self._addresses()):
+        if all(host_of(record) in self.offer.hosts for record in theirs):
+            return  # no probe for this name, or this node's own
+        # Both hosts must compare the same records: those that were sent on their network.
+        hosts = self.offer.hosts if source is None else self.offer.hosts_seen_from(source)
+        if _order(theirs) > _order(address_record(self.host, each, HOST_TTL_S) for each in hosts):
             self._sent, self.due_ms = 0, now_ms + SECOND_MS
 
     def _announcement(self) -> DnsMessage:
@@ -198,6 +252,12 @@ class Announcer:
         )
         yield DnsRecord(instance, TXT, txt_data(self.offer.facts), OTHER_TTL_S, unique=True)
         yield from self._addresses()
+
+
+def _absent_types(name: Name, hosts: Sequence[str]) -> list[DnsRecord]:
+    """Return the NSEC record that lets a querier stop waiting for a type that the host lacks."""
+    types = {AAAA if ":" in host else A for host in hosts}
+    return [nsec_record(name, types, HOST_TTL_S)] if types else []
 
 
 def _is_wanted(record: DnsRecord, message: DnsMessage) -> bool:
@@ -242,25 +302,31 @@ class Neighbours:
     def question() -> DnsMessage:
         return DnsMessage(questions=(DnsQuestion(SERVICE, PTR),))
 
-    def received(self, message: DnsMessage, now_ms: int) -> None:
-        """Update the cache from the service records of a response. Never raises."""
+    def received(self, message: DnsMessage, now_ms: int, source: str | None = None) -> None:
+        """Update the cache from the service records of a response. Never raises.
+
+        If a node lists the address `source` that the response came from, it is put first.
+        """
         if not message.is_response:
             return
         records = (*message.answers, *message.additional)
         for record in records:
             if record.type == SRV and same_name(record.name[1:], SERVICE):
                 try:
-                    self._update(record, records, now_ms)
+                    self._update(record, records, now_ms, source)
                 except GarageLiteError:
                     continue
 
-    def _update(self, record: DnsRecord, records: Sequence[DnsRecord], now_ms: int) -> None:
+    def _update(
+        self, record: DnsRecord, records: Sequence[DnsRecord], now_ms: int, source: str | None
+    ) -> None:
         instance = record.name[0]
         if record.ttl == 0:
             self._entries.pop(instance, None)
             return
         port, target = target_of(record)
         hosts = [host_of(each) for each in records if same_name(each.name, target)]
+        hosts.sort(key=lambda host: host != source)
         facts: dict[str, str] = {}
         for each in records:
             if each.type == TXT and same_name(each.name, record.name):

@@ -9,7 +9,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from garage_lite.core.wire.discovery.dns import (
+    AAAA,
     ANY,
+    NSEC,
     PTR,
     SRV,
     TXT,
@@ -32,6 +34,7 @@ from garage_lite.core.wire.discovery.mdns import (
     Neighbours,
     ServiceInfo,
 )
+from garage_lite.core.wire.interfaces import local_links
 
 
 def offer(number: int) -> ServiceInfo:
@@ -205,3 +208,79 @@ def test_facts_are_read_as_far_as_they_are_facts() -> None:
     record = DnsRecord((), TXT, b"\3a=b\1x\3a=c\0\7c=\xff", 1)
     assert txt_of(record) == {"a": "b", "c": "\ufffd"}
     assert SERVICE[0] == "_garage-lite"
+
+
+HOST = ("garage", "local")
+ROUTES = """Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
+eth0 00000000 0101A8C0 0003 0 0 100 00000000 0 0 0
+docker0 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0
+eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF 0 0 0
+"""
+IF_INET6 = "fd000000000000000000000000000001 03 40 00 80 docker0\n"
+ONLY_A = b"\6garage\5local\0" + b"\0\1\x40"
+
+
+def with_docker(number: int) -> Announcer:
+    hosts = ("172.17.0.1", f"192.168.1.{number}", "fd00::1")
+    links = local_links(hosts, ROUTES, IF_INET6)
+    return Announcer("garage", ServiceInfo(f"gl-{number}", 80, {}, hosts, links), 0)
+
+
+def settled(node: Announcer) -> Announcer:
+    for now_ms in range(0, 5000, 250):
+        node.tick(now_ms)
+    return node
+
+
+@pytest.mark.parametrize("type", [AAAA, 65])
+def test_a_missing_record_type_is_denied(type: int) -> None:
+    node = settled(Announcer("garage", ServiceInfo("gl", 80, {}, ("192.168.1.5",)), 0))
+    (response,) = node.received(DnsMessage(questions=(DnsQuestion(HOST, type),)), 9000)
+    (answer,) = decode(encode(response.message)).answers
+    assert (answer.name, answer.type, answer.data) == (HOST, NSEC, ONLY_A)
+    (response,) = node.received(DnsMessage(questions=(DnsQuestion(HOST, A),)), 11_000)
+    assert answer in response.message.additional
+
+
+def test_each_network_hears_only_its_own_addresses() -> None:
+    node = settled(with_docker(5))
+    (response,) = node.received(DnsMessage(questions=(DnsQuestion(HOST, A),)), 9000)
+
+    def records(source: str) -> tuple[DnsRecord, ...]:
+        message = node.for_network(response.message, source)
+        return (*message.answers, *message.additional)
+
+    assert set(map(host_of, records("192.168.1.5"))) == {None, "192.168.1.5"}
+    assert set(map(host_of, records("172.17.0.1"))) == {None, "172.17.0.1", "fd00::1"}
+    assert [each.data for each in records("192.168.1.5") if each.type == NSEC] == [ONLY_A]
+
+
+def test_two_nodes_with_several_networks_agree_on_their_names() -> None:
+    nodes = {"192.168.1.5": with_docker(5), "192.168.1.6": with_docker(6)}
+    for now_ms in range(0, 10_000, 250):
+        queue = [(host, each) for host, node in nodes.items() for each in node.tick(now_ms)]
+        while queue:
+            source, message = queue.pop(0)
+            message = nodes[source].for_network(message, source)
+            for host, node in nodes.items():
+                queue += [(host, r.message) for r in node.received(message, now_ms, source=source)]
+    assert [node.host[0] for node in nodes.values()] == ["garage-2", "garage"]
+    assert {node.phase for node in nodes.values()} == {MdnsPhase.SETTLED}
+
+
+@pytest.mark.parametrize(
+    ("source", "is_answered"),
+    [("192.168.1.9", True), ("127.0.0.1", True), ("192.168.2.9", False), ("203.0.113.1", False)],
+)
+def test_unicast_queries_are_answered_only_on_the_link(source: str, is_answered: bool) -> None:
+    query = DnsMessage(questions=(DnsQuestion(HOST, A),))
+    responses = settled(with_docker(5)).received(query, 9000, legacy=True, source=source)
+    assert bool(responses) is is_answered
+
+
+def test_the_address_that_a_node_was_heard_from_comes_first() -> None:
+    """An older node lists the addresses of all its networks."""
+    (response,) = settled(with_docker(5)).received(Neighbours.question(), 9000)
+    neighbours = Neighbours()
+    neighbours.received(response.message, 9000, "192.168.1.5")
+    assert neighbours.now(9000)[0].hosts[0] == "192.168.1.5"
