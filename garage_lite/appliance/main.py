@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 import logging
 import socket
@@ -433,10 +434,22 @@ async def _assign_role(node: Node, plan: SetupPlan) -> None:
         await _wait_for_layout(node)
     if node.key.node in node.layout.history.current.roles:
         return
-    zones = {role.zone for role in node.layout.history.current.roles.values()}
-    role = NodeRole(existing_spelling(plan.zone, zones), plan.capacity, plan.tags)
+    roles = node.layout.history.current.roles.values()
+    zone = existing_spelling(plan.zone, {role.zone for role in roles})
+    taken = {tag for role in roles for tag in role.tags}
+    role = NodeRole(zone, plan.capacity, tuple(_unused_name(tag, taken) for tag in plan.tags))
     await node.layout.stage({node.key.node: role}, None)
     await node.layout.apply(node.layout.history.current.number + 1)
+
+
+def _unused_name(tag: str, taken: set[str]) -> str:
+    """Number a node's name if another node has it, since all flashed boxes have one host name.
+
+    A tag with a colon is no name.
+    """
+    if ":" in tag or tag not in taken:
+        return tag
+    return next(name for n in itertools.count(2) if (name := f"{tag}-{n}") not in taken)
 
 
 async def _wait_for_layout(node: Node) -> None:

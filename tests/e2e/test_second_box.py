@@ -67,10 +67,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         expect(page.get_by_role("button", name="Starting the node")).to_be_disabled()
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
-        expect(title).to_have_text("What will you store first?", timeout=60_000)
-        # this node only stores replicas for others
-        page.get_by_role("button", name="Not now").click()
-        expect(title).to_have_text("Your node is ready")
+        expect(title).to_have_text("Your node is ready", timeout=60_000)
         expect(page.get_by_text("Add a node in another location")).to_have_count(0)
         limit_the_line(page, second)
     assert roles(first) == roles(second) == ["home", "parents"]

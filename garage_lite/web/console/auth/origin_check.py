@@ -90,7 +90,9 @@ class OriginCheck:
             own = domain_url
         if own is None:
             return OriginRejection(421, "wrong_host")
-        if request.origin is not None and request.origin.lower() != own:
+        # A node of release 1225d80 that pairs with this machine spells out the default port.
+        spellings = (own, own + _PORTS[own.partition(":")[0]])
+        if request.origin is not None and request.origin.lower() not in spellings:
             return OriginRejection(403, "wrong_origin")
         if request.method in SAFE_METHODS:
             return None

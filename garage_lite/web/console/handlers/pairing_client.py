@@ -38,8 +38,9 @@ class PairingTarget(NamedTuple):
 
     @property
     def url(self) -> str:
+        """The console's origin as a browser writes it, which omits the default port."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"http://{host}:{self.port}"
+        return f"http://{host}" if self.port == 80 else f"http://{host}:{self.port}"
 
 
 async def pair_with(

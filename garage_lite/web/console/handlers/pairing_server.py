@@ -98,8 +98,9 @@ async def _join(ctx: RequestContext, join: str, zone: str) -> None:
     capacity = location.free_bytes * CAPACITY_PERCENT // 100
     name = machine.hostname
     await machine.set_up(SetupPlan(location.path, capacity, zone or name, (name,), join))
-    await progress.advance(WizardEvent.CLAIMED)
-    await progress.advance(WizardEvent.LAID_OUT)
+    await progress.advance(WizardEvent.JOINED)
+    if ctx.console.mdns is not None:
+        ctx.console.mdns.refresh_soon()
 
 
 def _require_pairable(ctx: RequestContext) -> str:

@@ -44,6 +44,7 @@ DEFERRED_TEXTS: Final = (
     "key_import.",
     "lock.",
     "machine.",
+    "network.",
     "policy.",
     "presets.",
     "rewind.",

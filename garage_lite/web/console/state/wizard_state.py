@@ -35,6 +35,8 @@ class WizardEvent(Enum):
     CLAIMED = "claimed"
     LAID_OUT = "laid out"
     FINISHED = "finished"
+    JOINED = "joined"
+    """The node has joined an existing cluster, so there is no first bucket to create."""
     RESTORED = "restored"
     """A backup has been restored, which replaces all further steps."""
     GIVEN_UP = "given up"
@@ -46,6 +48,9 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
     (WizardState.CLAIMED, WizardEvent.LAID_OUT): WizardState.HAS_LAYOUT,
     (WizardState.HAS_LAYOUT, WizardEvent.FINISHED): WizardState.DONE,
     (WizardState.CLAIMED, WizardEvent.RESTORED): WizardState.DONE,
+    (WizardState.CLAIMED, WizardEvent.JOINED): WizardState.DONE,
+    # A machine that is added from another node's console has no password yet.
+    (WizardState.UNCLAIMED, WizardEvent.JOINED): WizardState.DONE,
     # Setting a password again after a reset does not change the state.
     (WizardState.CLAIMED, WizardEvent.CLAIMED): WizardState.CLAIMED,
     (WizardState.HAS_LAYOUT, WizardEvent.CLAIMED): WizardState.HAS_LAYOUT,
@@ -56,6 +61,7 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
     (WizardState.CLAIMED, WizardEvent.GIVEN_UP): WizardState.CLAIMED,
     (WizardState.HAS_LAYOUT, WizardEvent.LAID_OUT): WizardState.HAS_LAYOUT,
     (WizardState.DONE, WizardEvent.FINISHED): WizardState.DONE,
+    (WizardState.DONE, WizardEvent.JOINED): WizardState.DONE,
 }
 
 PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")

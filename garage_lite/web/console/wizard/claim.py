@@ -53,6 +53,8 @@ async def claim(ctx: RequestContext) -> web.StreamResponse:
     console.rate_limiter.succeeded(request.remote)
     if console.progress is not None:
         await console.progress.advance(WizardEvent.CLAIMED)
+    if console.mdns is not None:
+        console.mdns.refresh_soon()
     response = see_other("/")
     await start_session(ctx, response)
     return response

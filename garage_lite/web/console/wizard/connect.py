@@ -153,9 +153,12 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
         if public_url is None
         else f"<p>{escape(t('domain.next_step_done', url=public_url))}</p>"
     )
+    reasons = {name: t(f"done.{name}_why") for name in steps}
+    if "second" in reasons and has_one_copy:
+        reasons["second"] += f" {t('network.two_nodes')}"
     todo = "".join(
-        f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(t(f'done.{name}_why'))}</li>"
-        for name in steps
+        f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(reason)}</li>"
+        for name, reason in reasons.items()
     )
     manual = f'<p><a href="/manual/backup" target="_blank">{escape(t("kit.backups"))}</a></p>'
     body = (

@@ -53,6 +53,9 @@ async def start_node(
         await machine.set_up(plan)
     except GarageLiteError as error:
         return _page(ctx, drafts, failure=error.message)
+    if drafts.get("join"):
+        await progress.advance(WizardEvent.JOINED)
+        return see_other("/setup/done")
     await progress.advance(WizardEvent.LAID_OUT)
     return see_other(progress.page())
 

@@ -7,10 +7,10 @@ import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
-import { withToast } from "../../parts/toasts.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { Nearby } from "./nearby.js";
+import { Nearby, SecondNodeWarning } from "./nearby.js";
 
 export function Invitations() {
   const [made, setMade] = useState(null);
@@ -34,6 +34,7 @@ export function Invitations() {
     <${Nearby} />
     ${made && html`<${Dialog} title=${t("invite.button")} close=${() => setMade(null)}>
       <p>${t("invite.hint", { choice: t("cluster.join") })}</p><${Copyable} text=${made.joinString} label=${t("invite.copy")} />
+      <${SecondNodeWarning} />
       <div class="qr-frame"><${Qr} text=${made.joinString} /></div>
       <p class="soft">${t("invite.until", { when: dateTime(made.expiration * 1000) })}</p>
       <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
@@ -42,16 +43,30 @@ export function Invitations() {
 
 function ReachabilityDialog({ close }) {
   const { data, error, reload } = useQuery(() => change("CheckReachability"), []);
-  const open = () => withToast(async () => {
-    await change("SetRouterPort", { open: true });
+  const [refusal, setRefusal] = useState(null);
+  const setPort = (open) => async () => {
+    setRefusal(null);
+    try {
+      await change("SetRouterPort", { open });
+    } catch (failed) {
+      setRefusal(failed);
+      return;
+    }
+    toast(t(open ? "reach.opened" : "network.port_closed"));
     await reload();
-  }, t("reach.opened"));
+  };
+  // A node that is alone, or has only local peers, needs the port before it invites one elsewhere.
+  const mayOpen = data && !data.routerPort && data.verdict !== "reachable" && !data.advice.includes("shared_address");
   return html`
     <${Dialog} title=${t("reach.title")} close=${close}>
       <${ErrorNotice} error=${error} reload=${reload} />
       ${data ? html`<${Notice} kind=${{ not_reachable: "warn", alone: "" }[data.verdict] ?? "good"}>${t(`reach.${data.verdict}`, data)}<//>
         ${data.advice.length > 0 && html`<ul class="names">${data.advice.map((one) => html`<li key=${one}>${t(`reach.advice.${one}`, data)}</li>`)}</ul>`}`
         : !error && html`<${Spinner} />`}
-      <div class="actions">${data?.advice.includes("forward_port") && !data.routerPort && html`<${AsyncButton} class="button primary" run=${open}>${t("reach.open")}<//>`}
+      ${data?.routerPort && html`<p>${t("network.port_open", data.routerPort)}</p>`}
+      ${mayOpen && html`<p class="hint">${t("network.port_hint")}</p>`}
+      <${ErrorNotice} error=${refusal} />
+      <div class="actions">${mayOpen && html`<${AsyncButton} class="button primary" run=${setPort(true)}>${t("reach.open")}<//>`}
+        ${data?.routerPort && html`<${AsyncButton} class="button" run=${setPort(false)}>${t("network.port_close")}<//>`}
         <button class="button" onClick=${close}>${t("close")}</button></div><//>`;
 }
