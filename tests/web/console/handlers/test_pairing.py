@@ -78,11 +78,11 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     wanted = {"host": "127.0.0.1", "port": box.console_port, "zone": "cellar"}
     wrong = code[:-1] + ("A" if code[-1] != "A" else "B")
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": wrong})
-    assert status == 400 and "Incorrect setup code" in told["message"]
+    assert status == 400 and "not the code" in told["message"]
     status, told = visitor.ask(
         "POST", "/api/pairing/adopt", {**wanted, "host": "8.8.4.4", "code": code}
     )
-    assert status == 400 and "its local network" in told["message"]
+    assert status == 400 and "its own network" in told["message"]
 
     deadline = time.monotonic() + JOINED_SECONDS_MAX
     while True:  # the appliance rate-limits attempts
