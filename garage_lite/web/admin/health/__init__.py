@@ -8,6 +8,7 @@ recovery. The rules that decide what counts as a problem are in core/health.
     events          operations that report health, events and current problems
     alerts          alert settings and their operations
     messages        events as translated text
+    outbox          the queue and retry schedule of an alert channel
     webhook         alert channels, and delivery to a webhook
     mail            delivery by email
     recovery_kits   creation and status of recovery kits

@@ -8,7 +8,6 @@ left to send an alert. The password and the webhook URL are never returned.
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -23,6 +22,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 
 LANGUAGES: Final = ("en", "fr")
+CHANNELS: Final = ("webhook", "mail")
 RECEIVERS_MAX: Final = 10
 AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
 _SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
@@ -67,8 +67,15 @@ async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
     fields.end()
     message = sample_message(language(context), cluster_name(context), context.facts.hostname)
-    failures = await send(context, message)
-    return [{"by": channel, "error": error} for channel, error in failures.items()]
+    stored, results = context.catalog.setting(ALERTS) or {}, []
+    for channel in filter(stored.get, CHANNELS):
+        failure = None
+        try:
+            await send(channel, stored[channel], message)
+        except NotSent as error:
+            failure = error.message
+        results.append({"by": channel, "error": failure})
+    return results
 
 
 def language(context: AdminContext) -> str:
@@ -76,30 +83,14 @@ def language(context: AdminContext) -> str:
     return found if found in LANGUAGES else "en"
 
 
-async def send(context: AdminContext, message: AlertMessage) -> dict[str, str | None]:
-    """Send a message on every configured channel.
-
-    Return each channel's error message, or None if it succeeded. Delivery failures are never
-    raised.
-    """
-    results: dict[str, str | None] = {}
-    stored = context.catalog.setting(ALERTS) or {}
-    if stored.get("webhook"):
-        results["webhook"] = await _failure(post(Webhook(**stored["webhook"]), message))
-    if stored.get("mail"):
+async def send(channel: str, settings: dict[str, Any], message: AlertMessage) -> None:
+    """Send a message on one channel, given that channel's stored settings. Raises NotSent."""
+    if channel == "webhook":
+        await post(Webhook(**settings), message)
+    else:
         from garage_lite.web.admin.health.mail import mail
 
-        mail_config = {**stored["mail"], "to": tuple(stored["mail"]["to"])}
-        results["mail"] = await _failure(mail(Mail(**mail_config), message))
-    return results
-
-
-async def _failure(sending: Awaitable[None]) -> str | None:
-    try:
-        await sending
-    except NotSent as error:
-        return error.message
-    return None
+        await mail(Mail(**{**settings, "to": tuple(settings["to"])}), message)
 
 
 def _settings_json(context: AdminContext) -> dict[str, Any]:

@@ -4,26 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import HealthEvent, new_events, still_open
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.health.alerts import cluster_settings, language, send
+from garage_lite.web.admin.health.alerts import CHANNELS, cluster_settings, language, send
 from garage_lite.web.admin.health.event_log import EventLog
 from garage_lite.web.admin.health.messages import message_of
-from garage_lite.web.admin.health.probes import observe
+from garage_lite.web.admin.health.outbox import Outbox
+from garage_lite.web.admin.health.probes import ALERTS, observe
+from garage_lite.web.admin.health.webhook import MessageRejected, NotSent, PartlySent
 from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger("garage_lite.web.watch.watcher")
 
 CHECK_INTERVAL_SECONDS: Final = 30.0
-UNSENT_MAX: Final = 50
-"""Maximum number of alerts queued for retry. Beyond it the oldest are dropped, but their events
-stay in the event log."""
 
 
 class HealthMonitor:
@@ -35,7 +33,7 @@ class HealthMonitor:
         self._context = context
         self._interval_seconds = interval_seconds
         self._log = EventLog(cluster_settings(context), context.facts.node.hex())
-        self._unsent: deque[HealthEvent] = deque(maxlen=UNSENT_MAX)
+        self._outboxes = {channel: Outbox() for channel in CHANNELS}
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -68,21 +66,24 @@ class HealthMonitor:
         for event in new:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         await self._log.add(new)
-        self._unsent.extend(new)
-        await self._send_alerts()
+        stored = context.catalog.setting(ALERTS) or {}
+        for channel, outbox in self._outboxes.items():
+            outbox.update(stored.get(channel), new, context.now_ms())
+            await self._send_alerts(channel, stored.get(channel), outbox)
         return new
 
-    async def _send_alerts(self) -> None:
-        """Send the queued alerts in order. An alert counts as sent if at least one channel
-        succeeds."""
-        while self._unsent:
-            message = message_of(
-                self._unsent[0], language(self._context), cluster_name(self._context)
-            )
-            results = await send(self._context, message)
-            failures = [error for error in results.values() if error is not None]
-            for error in failures:
-                log.warning("An alert could not be sent: %s", error)
-            if results and len(failures) == len(results):
+    async def _send_alerts(self, channel: str, settings: Any, outbox: Outbox) -> None:
+        """Send a channel's due alerts in order, until one fails."""
+        context = self._context
+        while (event := outbox.due(context.clock.monotonic_us() / 1e6)) is not None:
+            message = message_of(event, language(context), cluster_name(context))
+            try:
+                await send(channel, settings, message)
+            except PartlySent as error:
+                log.warning("An alert did not reach every recipient: %s", error.message)
+            except NotSent as error:
+                log.warning("An alert could not be sent: %s", error.message)
+                now_s = context.clock.monotonic_us() / 1e6
+                outbox.failed(now_s, is_permanent=isinstance(error, MessageRejected))
                 return
-            self._unsent.popleft()
+            outbox.sent()

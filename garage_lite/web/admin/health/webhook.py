@@ -14,10 +14,21 @@ from garage_lite.core.errors import Unavailable
 from garage_lite.web.admin.health.messages import AlertMessage
 
 SEND_SECONDS: Final = 15.0
+_TEMPORARY_STATUSES: Final = (408, 425, 429)
+"""The statuses below 500 that invite a retry."""
+_GOOGLE_CHAT: Final = "chat.googleapis.com"
 
 
 class NotSent(Unavailable):
     """The message could not be sent."""
+
+
+class MessageRejected(NotSent):
+    """The server refused the message, and would refuse it again."""
+
+
+class PartlySent(NotSent):
+    """The message reached only some of its recipients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +72,21 @@ async def post_body(
         async with session.post(url, data=body, headers=headers, allow_redirects=False) as response:
             status = response.status
     except TimeoutError as error:
-        raise NotSent(f"{_host(url)} does not answer.") from error
+        raise NotSent(f"{_host(url)} did not respond in time.") from error
     except (aiohttp.ClientError, ValueError) as error:
         raise NotSent(f"{_host(url)} can't be reached: {_describe_error(error)}.") from error
     if not 200 <= status < 300:
-        raise NotSent(f"{_host(url)} answers with status {status}.")
+        failure = NotSent if status >= 500 or status in _TEMPORARY_STATUSES else MessageRejected
+        raise failure(f"{_host(url)} responded with HTTP status {status}.")
 
 
 def _body(webhook: Webhook, message: AlertMessage) -> bytes:
     text = message.labelled_text
     if webhook.plain:
         return f"{text}\n".encode()
-    # Each chat service reads one of these fields and ignores the others.
+    if _host(webhook.url).removesuffix(".") == _GOOGLE_CHAT:  # it rejects unknown fields
+        return json.dumps({"text": text}).encode()
+    # Each other chat service reads one of these fields and ignores the others.
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 
@@ -80,15 +94,15 @@ def _describe_error(error: Exception) -> str:
     """Describe a connection error for the node's owner."""
     match error:
         case aiohttp.ClientConnectorDNSError():
-            return "there is no such name"
+            return "the host name was not found"
         case aiohttp.ClientConnectorCertificateError() | aiohttp.ClientSSLError():
             return "its certificate is not valid"
         case aiohttp.ClientConnectorError():
             refused = isinstance(error.os_error, ConnectionRefusedError)
-            return "it refuses the connection" if refused else "there is no way to it"
+            return "the connection was refused" if refused else "the connection failed"
         case aiohttp.InvalidURL() | ValueError():
             return "the address is not valid"
-    return "it does not speak HTTP"
+    return "it sent no valid HTTP response"
 
 
 def _host(url: str) -> str:

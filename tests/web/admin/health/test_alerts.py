@@ -127,7 +127,7 @@ async def test_what_could_not_be_sent_is_sent_later(lone: Lone) -> None:
         full(lone, 4)
         await watcher.check()
         (failed,) = await lone.do("SendTestAlert")
-        assert failed == {"by": "webhook", "error": "127.0.0.1 answers with status 500."}
+        assert failed == {"by": "webhook", "error": "127.0.0.1 responded with HTTP status 500."}
         hook.status = 200
         await watcher.check()
         await watcher.check()
@@ -194,9 +194,9 @@ async def test_settings_that_can_not_work_are_refused(lone: Lone, body: dict[str
 @pytest.mark.parametrize(
     ("url", "told"),
     [
-        ("http://127.0.0.1:1/s3cr3t", "127.0.0.1 can't be reached: it refuses the connection."),
+        ("http://127.0.0.1:1/s3cr3t", "127.0.0.1 can't be reached: the connection was refused."),
         ("http://[::1/s3cr3t", "the webhook can't be reached: the address is not valid."),
-        ("ftp://there/s3cr3t", "there can't be reached: it does not speak HTTP."),
+        ("ftp://there/s3cr3t", "there can't be reached: it sent no valid HTTP response."),
     ],
 )
 async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> None:
