@@ -130,6 +130,9 @@ ADMIN_TOKENS_MAX: Final = 10_000
 SHARED_SETTINGS_MAX: Final = 256
 """Maximum number of cluster settings that were ever set. Every node keeps all of them in memory."""
 SHARED_SETTING_BYTES_MAX: Final = 64 * KIB
+SHARE_LINKS_MAX: Final = 200
+SHARE_LINK_BYTES_MAX: Final = 44 * KIB
+"""The share links that one node created. The rest of its setting is kept for revocations."""
 NOTIFICATION_TARGETS_MAX: Final = 16
 """They share one cluster setting, and each can have one open connection."""
 NOTIFICATION_RULES_MAX: Final = 100

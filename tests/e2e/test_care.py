@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.e2e.browser import Watched, check_accessible, picture
+from tests.e2e.browser import PASSWORD, Watched, check_accessible, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 
@@ -27,8 +27,10 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("Create a recovery kit")).to_be_visible()
     page.get_by_role("link", name="Recovery kit").click()
+    page.get_by_role("button", name="Download recovery kit").click()
+    page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
     with page.expect_download() as download:
-        page.get_by_role("button", name="Download recovery kit").click()
+        page.get_by_role("button", name="Download", exact=True).click()
     phrase = page.get_by_role("dialog").locator("code").inner_text()
     assert len(phrase.split()) == 6
     kit = Path(download.value.path()).read_text()

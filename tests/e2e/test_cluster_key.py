@@ -40,8 +40,10 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             press(page, "Rotate the key")
             press(page, "Create a new key")
             expect(page.get_by_text("not in any kit or backup")).to_have_count(2, **SLOW)
+            press(page, "Download recovery kit")
+            page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
             with page.expect_download() as download:
-                press(page, "Download recovery kit")
+                page.get_by_role("button", name="Download", exact=True).click()
             phrase = page.get_by_role("dialog").locator("code").inner_text()
             press(page, "Done")
             expect(page.get_by_text("in a kit or backup")).to_have_count(2, **SLOW)

@@ -144,8 +144,8 @@ def share_and_visit(page, box, ca):
     page.get_by_role("button", name="index.html", exact=True).click()
     press(page, "Share")
     press(page, "Create link")
-    link = page.locator("dialog code", has_text="X-Amz-Signature").inner_text()
-    assert link.startswith(f"{box.public()}/blog/index.html?")
+    link = page.locator("dialog code", has_text="/_s/").inner_text()
+    assert link.startswith(f"{box.public()}/_s/")
     for url in (link, site):
         status, _, body = box.visit(url, ca.root)
         assert (status, body) == (200, b"<h1>Our garden</h1>")

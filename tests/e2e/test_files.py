@@ -233,22 +233,6 @@ def test_a_big_file_takes_no_more_memory_than_a_small_board_has(
     film.unlink()
 
 
-def test_sharing(page: Page, node: ConsoleNode, client: Client) -> None:
-    at = client.bucket("shared")
-    client.call("PUT", f"{at}/content", b"for you", key="letter.txt")
-    open_bucket(page, node, at)
-    page.get_by_role("button", name="letter.txt").click()
-    page.get_by_role("button", name="Share").click()
-    page.get_by_role("radio", name="7 days").check()
-    page.get_by_role("button", name="Create link").click()
-    expect(page.get_by_role("img", name="QR code")).to_be_visible()
-    link = page.get_by_role("dialog").locator("code").inner_text()
-    assert link.startswith(f"http://garage.local:{node.s3_port}/shared/letter.txt?")
-    assert "X-Amz-Expires=604800" in link
-    expect(page.get_by_text("others can’t reach garage.local")).to_be_visible()
-    picture(page, "share")
-
-
 def test_a_list_is_not_drawn_again_at_each_step_of_an_upload(
     page: Page, node: ConsoleNode, client: Client, film: Path
 ) -> None:

@@ -80,6 +80,7 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         person.see("Connect your application")
         person.click("Finish")
         person.see("Your node is ready")
+        page.get_by_label("Enter your password to create the kit").fill(PASSWORD)
         with page.expect_download() as saved:
             person.click("Save a recovery kit")
         assert "GLK1" in saved.value.path().read_text()

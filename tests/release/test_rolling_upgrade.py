@@ -7,12 +7,14 @@ is healthy again. Every other request must succeed on its first attempt.
 import collections
 import contextlib
 import io
+import json
 import os
 import shutil
 import subprocess
 import tarfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -24,7 +26,7 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.release.answers import completion_xml, parse_xml
 from tests.release.archives import RELEASES, extract
 from tests.release.dataset import MIB, noise
-from tests.release.nodes import ROOT, TreeNode, wait_until_healthy
+from tests.release.nodes import ROOT, TreeNode, post_form, request, wait_until_healthy
 from tests.sigv4 import Client
 
 WORKERS = 3
@@ -269,3 +271,54 @@ def test_versioning_is_enabled_in_a_mixed_cluster(cluster):
     for node in cluster.nodes:
         assert call(node, "GET", BUCKET, "key").body == b"second"
         assert call(node, "GET", BUCKET, "key", "versionId=null").body == b"first"
+
+
+def console_of(node):
+    """Claim a node's console, and return a function that calls its routes."""
+    request(node.admin_port, "GET", "/setup")
+    code = (node.directory / "meta" / "setup-code").read_text().strip()
+    claimed = post_form(node, "/setup/claim", code=code, password="a long password")
+    headers = {
+        "Cookie": claimed.headers["set-cookie"].partition(";")[0],
+        "Origin": f"http://127.0.0.1:{node.admin_port}",
+        "X-Garage-Lite": "1",
+    }
+
+    def call(method, path, body=None):
+        reply = request(node.admin_port, method, path, headers, body and json.dumps(body))
+        assert reply.status == 200, reply
+        return json.loads(reply.body)
+
+    return call
+
+
+def test_share_links_wait_for_the_last_node_and_then_work_on_all(cluster):
+    first, second, last = cluster.nodes
+
+    def upgrade(*nodes):
+        for node in nodes:
+            node.stop()
+            node.tree = ROOT
+            node.start()
+        wait_until_healthy(cluster)
+
+    def download(url):
+        parts = urlsplit(url)
+        target, host = url.partition(parts.netloc)[2], {"Host": parts.netloc}
+        replies = [request(node.s3_port, "GET", target, host) for node in cluster.nodes]
+        return [reply.body if reply.status == 200 else reply.status for reply in replies]
+
+    with contextlib.closing(client_of(last, cluster.key)) as client:
+        assert client.call("PUT", BUCKET, "letter", body=b"shared").status == 200
+    upgrade(first, second)
+    console, hour = console_of(first), {"seconds": 3600}
+    at = f"/api/objects/{console('GET', f'/v2/GetBucketInfo?globalAlias={BUCKET}')['id']}"
+    assert console("POST", f"{at}/links?key=letter", hour) is None
+    presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
+    assert download(presigned) == [b"shared"] * 3
+    upgrade(last)
+    link = console("POST", f"{at}/links?key=letter", hour)
+    assert download(link["url"]) == download(presigned) == [b"shared"] * 3
+    console_of(second)("DELETE", f"/api/links/{link['id']}")
+    assert download(link["url"]) == [404] * 3
+    assert console("GET", "/api/links") == []

@@ -7,6 +7,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     admin_tokens    create, verify, update and delete admin tokens
     password_hash   Argon2id hashing within the memory budget
     settings        cluster-wide settings
+    share_links     tokens with which anyone can download one object
     notifications   this node's durable queues of event notifications
     copy            CopyObject and UploadPartCopy
     restore_plan    what a restore to an earlier time does to each key

@@ -31,6 +31,7 @@ class Feature(Enum):
     ACCESS_CONTROL = 2, "Fine-grained access control"
     ENCRYPTION = 2, "Server-side encryption"
     NOTIFICATIONS = 2, "Event notification"
+    SHARE_LINKS = 2, "Revocable share links"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

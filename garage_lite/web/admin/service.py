@@ -51,6 +51,9 @@ log = logging.getLogger("garage_lite.web.admin.endpoint")
 
 TRUSTED: Final = web.RequestKey("trusted", bool)
 """Set on a request that needs no token because the console has already authenticated it."""
+Observer = Callable[[str, Any], None]
+OBSERVER: Final[web.RequestKey[Observer]] = web.RequestKey("observer")
+"""If set on a request, it is called with the operation's name and parameters before that runs."""
 BODY_BYTES_MAX: Final = MIB
 """Large enough for a layout change of 256 nodes with all their tags."""
 BODY_SECONDS_MAX: Final = 30
@@ -221,6 +224,8 @@ class AdminEndpoint:
         if wanted.body is not BodyForm.NONE:
             body = _parse_json(await _read_body(request))
             parameters = {**members, "body": body} if wanted.body is BodyForm.MEMBER else body
+        if observer := request.get(OBSERVER):
+            observer(name, parameters)
         return _json(await call(self._context, name, parameters), 200)
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:

@@ -19,6 +19,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Final
 from urllib.parse import unquote
 
@@ -27,9 +28,10 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
-from garage_lite.web.admin.service import TRUSTED
+from garage_lite.web.admin.service import OBSERVER, TRUSTED, Observer
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import (
+    audit,
     backups,
     endpoints,
     home,
@@ -40,7 +42,7 @@ from garage_lite.web.console.handlers import (
     traffic,
     update,
 )
-from garage_lite.web.console.objects import browse, download, share, uploads, versions
+from garage_lite.web.console.objects import browse, download, links, share, uploads, versions
 from garage_lite.web.console.state.context import (
     HEADERS,
     MARKER_HEADER,
@@ -67,7 +69,7 @@ from garage_lite.web.console.wizard import (
 log = logging.getLogger(__name__)
 
 _SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
-_OBJECTS: Final = (browse, download, share, uploads, versions)
+_OBJECTS: Final = (browse, download, links, share, uploads, versions)
 MODULES: Final = (
     home,
     login,
@@ -80,6 +82,7 @@ MODULES: Final = (
     update,
     host,
     backups,
+    audit,
 )
 """The handler modules. Each defines ROUTES."""
 
@@ -91,6 +94,8 @@ _PASSWORD_PROTECTED: Final = (
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
     "/v2/SetBackupSchedule",
+    "/v2/CreateRecoveryKit",
+    "/api/recovery-kit",
 )
 """Paths that require the password again, so that an unattended logged-in browser is not enough. The
 legacy paths are listed because they run the same operation."""
@@ -164,9 +169,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
             "InternalError", "An internal error occurred. See the node's log for details."
         )
         response = _error_response(internal_error, ctx)
-    if ctx.session is not None:  # otherwise anyone could push real entries out of the log
-        about = request.rel_url.query.get("id", "")
-        console.audit.record(request.method, request.path, about, request.remote, response.status)
+    audit.record(ctx, response)
     if not response.prepared:
         _finish(response, request)
     return response
@@ -228,10 +231,14 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         if path.startswith("/api/") or is_api:
             return as_json({"code": "LoginNeeded", "message": "Log in first."}, 401)
         return see_other("/login")
+    ctx.on_json = partial(audit.note_fields, ctx, path.removeprefix("/v2/"))
+    ctx.on_json(dict(request.query))
+    if path in _PASSWORD_PROTECTED and (route is None or route.method == "POST"):
+        await login.require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
     if route is None:
-        if path in _PASSWORD_PROTECTED:
-            await login.require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
         request[TRUSTED] = True
+        observer: Observer = partial(audit.note_operation, ctx)
+        request[OBSERVER] = observer
         return await ctx.node.api.serve(request)
     return await route.handler(ctx)
 

@@ -33,6 +33,9 @@ _KEEP_ALIVE: Final = SentResponse(keep_alive=True)
 _CLOSE: Final = SentResponse(keep_alive=False)
 
 _SECRET_PARAMETERS = re.compile(r"(x-amz-[^=&]*|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE)
+SHARE_PATH: Final = "/_s/"
+"""The start of a share link's path. The token that follows is a secret."""
+_SHARE_TOKEN: Final = re.compile(rf"(?<={SHARE_PATH})[A-Za-z2-7]{{16,}}")
 
 
 class Service(Protocol):
@@ -210,6 +213,8 @@ def request_line(
     """
     if "?" in target:
         target = _SECRET_PARAMETERS.sub(r"\1=...", target)
+    if SHARE_PATH in target:
+        target = _SHARE_TOKEN.sub("...", target)
     if not target.isascii():
         target = target.encode("ascii", "backslashreplace").decode()
     ended = f" {note}" if note else ""
@@ -247,7 +252,8 @@ class TracedService:
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Handle the request in a span. The span omits the query, which may contain a signature."""
-        attributes = {"method": exchange.method, "uri": exchange.target.partition("?")[0]}
+        uri = _SHARE_TOKEN.sub("...", exchange.target.partition("?")[0])
+        attributes = {"method": exchange.method, "uri": uri}
         header = exchange.headers.get(TRACEPARENT)
         span = self._tracer.request(self._title, attributes, header)
         if span is None:

@@ -3,6 +3,7 @@
 service    the service behind the S3 listener
 dispatch   routing, authentication and authorization of a request
 probes     MinIO's health checks
+share_links   downloads through share links
 protocol/  the wire format: requests, headers, XML and errors
 auth/      signatures, POST policies and permissions
 body/      decoding and verification of request bodies

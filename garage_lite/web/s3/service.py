@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.metrics import Labels, RequestMetrics
-from garage_lite.web.http.middleware import SERVER, UNKNOWN
+from garage_lite.web.http.middleware import SERVER, SHARE_PATH, UNKNOWN
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
@@ -22,6 +22,9 @@ from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.operations import find_operation
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import await_deferred_body
+from garage_lite.web.s3.share_links import serve_link
+
+_SHARE_BUCKET: Final = SHARE_PATH.strip("/")
 
 
 async def serve_s3(
@@ -67,6 +70,8 @@ class S3Service:
         )
         request.request_id = exchange.request_id
         request.connection, request.environment = exchange.protocol, self._environment
+        if request.bucket_name == _SHARE_BUCKET and request.host_bucket is None:
+            return await serve_link(self._context, request)
         try:
             dispatch = probes.dispatch if exchange.target in probes.PATHS else dispatch_request
             reply = await dispatch(

@@ -1,4 +1,5 @@
-"""Checks the cluster's health periodically, records changes as events, and sends alerts."""
+"""Checks the cluster's health periodically, records changes as events, and sends alerts. The
+same loop removes expired share links."""
 
 from __future__ import annotations
 
@@ -6,9 +7,10 @@ import asyncio
 import logging
 from typing import Any, Final
 
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import HealthEvent, new_events, still_open
+from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.health.alerts import CHANNELS, cluster_settings, language, send
@@ -47,10 +49,19 @@ class HealthMonitor:
             await asyncio.sleep(self._interval_seconds)
             try:
                 await self.check()
+                await self._remove_expired_links()
             except GarageLiteError as error:
                 log.warning("Can't check for problems: %s", error.message)
             except Exception:
                 log.exception("The check for problems failed")
+
+    async def _remove_expired_links(self) -> None:
+        context = self._context
+        links = ShareLinks(cluster_settings(context), context.catalog, context.facts.node)
+        try:
+            await links.clean_up(context.layout.history.nodes(), context.now_ms())
+        except NodeError as error:
+            log.debug("Expired share links will be removed later: %s", error.message)
 
     async def check(self) -> list[HealthEvent]:
         """Run one check and return the new events.

@@ -1,10 +1,10 @@
 """The audit log of changes made through the console: time, client address, action and result.
 
-    GET /api/audit    [{"at", "address", "action", "about", "status"}], newest first
+    [{"at", "address", "action", "about", "status", "details"}]
 
-`about` is the id in the request's URL. Request bodies are not recorded, because they contain
-secrets. File transfers and previews are not recorded either. The log is one small file in the
-console's directory.
+`about` is the id in the request's URL. `details` has the names of what was changed, as
+handlers/audit.py selects them; a list that was shortened has its full length in `NAME_count`. File
+transfers and previews are not recorded. The log is one small file in the console's directory.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import json
 import logging
 import re
 from collections import deque
+from collections.abc import Mapping
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
@@ -26,11 +27,37 @@ NAME: Final = "audit.json"
 LINES_MAX: Final = 500
 _FILE_BYTES_MAX: Final = 512 * KIB
 _TEXT_CHARS_MAX: Final = 100
+_NAME_CHARS_MAX: Final = 160
+_NAMES_MAX: Final = 3
+_REPEAT_SECONDS: Final = 60
 _UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
 _NOT_AUDITED: Final = re.compile(
     r"/language|/setup/(?!claim|restore).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
-    r"(content|present|uploads.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
+    r"(content|present|uploads.*|zip.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
 )
+
+
+def is_audited(method: str, path: str) -> bool:
+    return method in _UNSAFE and not _NOT_AUDITED.fullmatch(path)
+
+
+def _bounded(details: Mapping[str, Any]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for name, value in details.items():
+        if isinstance(value, list):
+            found[name] = [_shortened(text) for text in value[:_NAMES_MAX]]
+            if len(value) > _NAMES_MAX:
+                found[f"{name}_count"] = len(value)
+        else:
+            found[name] = _shortened(value) if isinstance(value, str) else value
+    return found
+
+
+def _shortened(text: str) -> str:
+    """Keep both ends of a long name. JSON can carry lone surrogates, which UTF-8 cannot."""
+    half = _NAME_CHARS_MAX // 2
+    text = f"{text[:half]}…{text[-half:]}" if len(text) > _NAME_CHARS_MAX else text
+    return text.encode(errors="replace").decode()
 
 
 class AuditLog:
@@ -53,21 +80,35 @@ class AuditLog:
         """Return the entries, newest first."""
         return list(reversed(self._entries))
 
-    def record(self, method: str, path: str, about: str, address: str | None, status: int) -> None:
+    def record(
+        self,
+        method: str,
+        path: str,
+        about: str,
+        address: str | None,
+        status: int,
+        details: Mapping[str, Any] | None = None,
+    ) -> None:
         """Record a request if it is an audited change. The entry becomes durable shortly
-        afterwards."""
-        if method not in _UNSAFE or _NOT_AUDITED.fullmatch(path):
+        afterwards. The batches of one operation on a folder or bucket share an entry."""
+        if not is_audited(method, path):
             return
         action = path.removeprefix("/v2/") if path.startswith("/v2/") else f"{method} {path}"
-        self._entries.append(
-            {
-                "at": self._clock.now_us() // 1_000_000,
-                "address": address or "",
-                "action": action[:_TEXT_CHARS_MAX],
-                "about": about[:_TEXT_CHARS_MAX],
-                "status": status,
-            }
-        )
+        now_s = self._clock.now_us() // 1_000_000
+        entry: dict[str, Any] = {
+            "at": now_s,
+            "address": address or "",
+            "action": action[:_TEXT_CHARS_MAX],
+            "about": about[:_TEXT_CHARS_MAX],
+            "status": status,
+            "details": _bounded(details or {}),
+        }
+        is_batch = path.startswith("/api/objects/") and "folder" in entry["details"]
+        if self._entries and (is_batch or action == "EmptyBucket"):
+            last = self._entries[-1]
+            if {**last, "at": now_s} == entry and now_s - last["at"] <= _REPEAT_SECONDS:
+                self._entries.pop()
+        self._entries.append(entry)
         self._unsaved = True
         if self._saving is None or self._saving.done():
             self._saving = asyncio.create_task(self._save())
@@ -76,12 +117,21 @@ class AuditLog:
         """Write the log repeatedly until no entry was added during the write."""
         while self._unsaved:
             self._unsaved = False
-            content = json.dumps(list(self._entries), ensure_ascii=False).encode()
+            content = self._encoded()
             try:
                 await asyncio.to_thread(self._write, content)
             except OSError as error:
                 log.warning("The record of what was changed can't be written: %s", error)
                 return
+
+    def _encoded(self) -> bytes:
+        """Return the file's content, after dropping the oldest entries that do not fit into it."""
+        while True:
+            content = json.dumps(list(self._entries), ensure_ascii=False).encode()
+            if len(content) < _FILE_BYTES_MAX:
+                return content
+            for _ in range(1 + len(self._entries) // 20):
+                self._entries.popleft()
 
     def _write(self, content: bytes) -> None:
         make_directory_durably(self._files, self._directory)

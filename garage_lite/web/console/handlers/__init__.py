@@ -1,6 +1,7 @@
 """The console's pages and endpoints, except those of the file browser and the wizard.
 
 home             the root page
+audit            the names in audit entries, and the log's endpoint
 login            login, logout, sessions, password and language
 endpoints        URLs of the S3 and website endpoints
 traffic          data for the traffic charts

@@ -5,7 +5,6 @@
                               the invitation
     POST /api/pairing/adopt   {"host", "port", "code", "zone"}: add a new machine on this network
     GET  /api/nearby          the nodes discovered on the local network
-    GET  /api/audit           the changes made through the console (auth/audit.py)
 
 The Admin API's operations on events, alerts, recovery kits and reachability also have paths here,
 for clients that prefer a path to an operation name.
@@ -108,10 +107,6 @@ async def nearby(ctx: RequestContext) -> web.StreamResponse:
     )
 
 
-async def audit(ctx: RequestContext) -> web.StreamResponse:
-    return as_json(ctx.console.audit.entries())
-
-
 async def pair(ctx: RequestContext) -> web.StreamResponse:
     match await ctx.json():
         case {"host": str() as host, "port": int() as port, "code": str() as code, **more}:
@@ -156,6 +151,5 @@ ROUTES: Final = (
     Route("POST", "/api/pairing/look", preview_join),
     Route("POST", "/api/pairing/adopt", pair),
     Route("GET", "/api/nearby", nearby),
-    Route("GET", "/api/audit", audit),
     *(Route(method, path, _operation(name)) for method, path, name in _OPERATIONS),
 )

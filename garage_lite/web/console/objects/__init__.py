@@ -6,6 +6,7 @@ the object key in the query string, because browsers remove `..` from paths.
     download     downloads, previews and zip archives of folders
     uploads      single-request and resumable multipart uploads
     versions     version history and deleted objects
-    share        presigned share links
+    links        short, revocable share links
+    share        presigned URLs, for clusters with an older node
     zip_stream   streaming zip writer
 """

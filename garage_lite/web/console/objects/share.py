@@ -1,8 +1,7 @@
-"""Share links: presigned S3 URLs with which anyone can download one object for a limited time."""
+"""Presigned S3 URLs, which stand in for share links while a node of the cluster is too old."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote, quote_from_bytes, urlencode
@@ -11,7 +10,7 @@ from aiohttp import web
 
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
 from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.conditions import EXISTING_TAG
+from garage_lite.core.model.access.conditions import EXISTING_TAG, Facts
 from garage_lite.core.model.access.settings import names_key, permits
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
@@ -58,6 +57,12 @@ def presigned(
     return f"{endpoint}{path}?{query}&X-Amz-Signature={signature}"
 
 
+def stored_facts(version: ObjectVersion) -> Facts:
+    """Return an object's tags. A policy's other conditions are checked when a link is used."""
+    tags = {EXISTING_TAG + tag.key: [tag.value] for tag in from_attributes(version.attributes)}
+    return lambda name: tags.get(name, ()) if name.startswith(EXISTING_TAG) else None
+
+
 def signer(
     ctx: RequestContext, bucket: Bucket, name: bytes, version: ObjectVersion
 ) -> AccessKey | None:
@@ -66,13 +71,7 @@ def signer(
     Keys that never expire are preferred, so that links stay valid. Among those, the key with the
     fewest permissions wins.
     """
-    now_ms, found = ctx.node.admin.now_ms(), []
-    tags = {EXISTING_TAG + tag.key: [tag.value] for tag in from_attributes(version.attributes)}
-
-    def facts(condition_key: str) -> Sequence[str] | None:
-        """The other conditions are checked when somebody follows the link."""
-        return tags.get(condition_key, ()) if condition_key.startswith(EXISTING_TAG) else None
-
+    now_ms, found, facts = ctx.node.admin.now_ms(), [], stored_facts(version)
     for key in ctx.node.s3.directory.access_keys():
         rights = bucket.permissions_of(key.id)
         if key.expired(now_ms) or not (rights or names_key(bucket, key.id)):
@@ -96,6 +95,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     version = await ctx.node.s3.objects.head(bucket.id, key)
     access_key = signer(ctx, bucket, key, version)
     if access_key is None:
+        ctx.is_audited = False
         return as_json(None)
     names = [name for name, _ in bucket.aliases.items()]
     names += [

@@ -165,6 +165,12 @@ class RequestContext:
     """The values of the `{name}` parameters in the route's path."""
     session: LoginSession | None = None
     """The login session. It can be None only on a public route."""
+    audited: dict[str, Any] = field(default_factory=dict)
+    """The names for the request's audit entry. A handler may add some, but never a secret."""
+    is_audited: bool = True
+    """A handler clears this if the request neither changed anything nor was refused."""
+    on_json: Callable[[Any], None] = lambda fields: None
+    """Called with the body when a handler has parsed it as JSON."""
 
     @property
     def node(self) -> AttachedNode:
@@ -214,6 +220,7 @@ class RequestContext:
             raise bad_request(f"the body is not valid JSON: {error}") from error
         if not isinstance(found, dict):
             raise bad_request("the body is not a JSON object")
+        self.on_json(found)
         return found
 
     async def form(self) -> dict[str, str]:

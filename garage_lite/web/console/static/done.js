@@ -10,7 +10,7 @@ function showNotice(text, tone) {
   notice.className = `notice ${tone}`;
   notice.role = tone === "bad" ? "alert" : "status";
   notice.append(Object.assign(document.createElement("p"), { textContent: text }));
-  container.replaceChildren(button, notice);
+  container.replaceChildren(form, notice);
   return notice;
 }
 
@@ -22,13 +22,19 @@ function save(name, text) {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
-const button = document.createElement("button");
-button.className = "button";
-button.textContent = t("done.make_kit");
-button.addEventListener("click", async () => {
+const element = (name, properties) => Object.assign(document.createElement(name), properties);
+const password = element("input", { id: "kit-password", type: "password", required: true, autocomplete: "current-password" });
+const field = element("div", { className: "field" });
+field.append(element("label", { htmlFor: password.id, textContent: t("kit.password_label") }), password);
+const button = element("button", { className: "button", textContent: t("done.make_kit") });
+const form = element("form", { className: "stack" });
+form.append(field, button);
+form.addEventListener("submit", async (event) => {
+  event.preventDefault();
   button.disabled = true;
   try {
-    const made = await change("CreateRecoveryKit");
+    const made = await change("CreateRecoveryKit", undefined, undefined, password.value);
+    password.value = "";
     save(made.fileName, made.kit);
     const words = document.createElement("pre");
     words.textContent = made.phrase;
@@ -40,4 +46,4 @@ button.addEventListener("click", async () => {
   button.disabled = false;
 });
 container.className = "stack";
-container.append(button);
+container.append(form);

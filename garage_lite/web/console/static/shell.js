@@ -23,7 +23,9 @@ export function Shell() {
         </a>
         <ul>${Object.entries(PANELS).map(([each, panel]) => html`
           <li key=${each}><a href=${to(each)} aria-current=${each === name ? "page" : null}>
-            <${Icon} name=${panel.icon} />${t(`shell.${each}`)}</a></li>`)}</ul>
+            <${Icon} name=${panel.icon} />${t(`shell.${each}`)}</a></li>`)}
+          <li class="log-out"><form method="post" action="/logout"><button title=${t("shell.log_out")}>
+            <${Icon} name="leave" /><span>${t("shell.log_out")}</span></button></form></li></ul>
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1"><${LazyPanel} key=${name} panel=${PANELS[name]} parts=${parts.slice(1)} query=${query} /></main>

@@ -3,19 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import aiohttp
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.system import SystemClock, SystemEntropy
+from garage_lite.web.admin.operations import OPERATIONS
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
-from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog
+from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog, is_audited
 from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.handlers.audit import details_of, show
 from garage_lite.web.console.state.context import Console
+from garage_lite.web.i18n import texts
 from tests.core.tables_on_disk import TurnedClock
+from tests.web.admin.conftest import Lone, lone
+
+__all__ = ["lone"]
 
 
 async def saved(audit: AuditLog) -> None:
@@ -76,3 +84,47 @@ async def test_only_authenticated_requests_are_recorded(tmp_path: Path) -> None:
     assert statuses == [303] * 5
     actions = [entry["action"] for entry in reversed(console.audit.entries())]
     assert actions == ["POST /setup/claim", "POST /logout", "POST /login"]
+
+
+async def test_long_names_never_make_the_file_unreadable(tmp_path: Path) -> None:
+    audit = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
+    details = {"file": ["\ud800" + "𝄞" * 1000] * 9}
+    for number in range(LINES_MAX):
+        audit.record("POST", "/api/objects/b/delete", "", None, number, details)
+    await saved(audit)
+    newest = AuditLog(LocalFiles(), str(tmp_path), TurnedClock()).entries()[0]
+    assert (newest["status"], newest["details"]["file_count"]) == (LINES_MAX - 1, 9)
+
+
+async def test_the_batches_of_a_folder_share_an_entry(tmp_path: Path) -> None:
+    audit = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
+    for folder in ("a/", "a/", "a/", "b/"):
+        audit.record("POST", "/api/objects/b/delete", "", None, 200, {"folder": folder})
+    await saved(audit)
+    assert [entry["details"]["folder"] for entry in audit.entries()] == ["b/", "a/"]
+
+
+async def test_an_entry_of_an_earlier_release_gets_names(lone: Lone, tmp_path: Path) -> None:
+    old = {"at": 1, "address": "", "action": "UpdateBucket", "about": await lone.bucket()}
+    (tmp_path / NAME).write_text(json.dumps([{**old, "status": 200}]))
+    log = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
+    console = SimpleNamespace(audit=log, node=SimpleNamespace(admin=lone.context))
+    response = await show(SimpleNamespace(console=console))
+    assert json.loads(response.body) == [{**old, "status": 200, "details": {"bucket": "photos"}}]
+
+
+async def test_only_names_are_taken_from_a_request(lone: Lone) -> None:
+    secrets = ("secretAccessKey", "accessKeyId", "password", "passphrase", "url", "token", "key")
+    fields = {"name": "app", **dict.fromkeys(secrets, "s3cr3t")}
+    assert details_of(lone.context, "ImportKey", fields) == {"name": "app"}
+    move = {"items": [{"from": "a/x", "to": "b/x"}, {"from": "a/y", "to": "b/y"}]}
+    found = details_of(lone.context, f"/api/objects/{await lone.bucket()}/move", move)
+    assert found == {"file": ["a/x", "a/y"], "to": "b/", "bucket": "photos"}
+    roles = {"roles": [{"id": lone.context.facts.node.hex()}, 7]}
+    assert details_of(lone.context, "UpdateClusterLayout", roles) == {"node": ["attic"]}
+
+
+def test_every_operation_that_changes_something_has_a_sentence() -> None:
+    changes = [name for name, each in OPERATIONS.items() if is_audited(each.method, f"/v2/{name}")]
+    assert len(changes) > 50
+    assert [name for name in changes if f"logged.{name}" not in texts("en")] == []

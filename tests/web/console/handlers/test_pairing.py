@@ -10,10 +10,12 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
 from tests.e2e.appliance import Appliance
+from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
 
 JOINED_SECONDS_MAX = 240
@@ -25,13 +27,14 @@ class Visitor:
     def __init__(self, node: ConsoleNode) -> None:
         self._node, self._cookie = node, node.claim()
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def ask(self, method: str, path: str, body: Any = None, password: str = "") -> tuple[int, Any]:
         connection = http.client.HTTPConnection("127.0.0.1", self._node.admin_port, timeout=200)
         headers = {
             "Content-Type": "application/json",
             "Cookie": f"gl_s={self._cookie}",
             "Host": self._node.url.removeprefix("http://"),
             "Origin": self._node.url,
+            "X-Garage-Lite-Password": quote(password),
         }
         with closing(connection):
             connection.request(
@@ -143,7 +146,9 @@ def test_a_join_string_is_shown_before_it_is_used(node: ConsoleNode) -> None:
     status, told = visitor.ask("POST", "/api/pairing/read", {"joinString": "GL1ABC"})
     assert status == 400 and "has a typo" in told["message"]
     assert visitor.ask("GET", "/api/nearby") == (200, [])
-    status, kit = visitor.ask("POST", "/api/recovery-kit")
+    for path in ("/api/recovery-kit", "/v2/CreateRecoveryKit"):
+        assert visitor.ask("POST", path)[0] == 403
+    status, kit = visitor.ask("POST", "/api/recovery-kit", password=PASSWORD)
     assert status == 200 and len(kit["phrase"].split()) == 6
     assert visitor.ask("GET", "/api/recovery-kit")[1][0]["isCurrent"]
     for path in ("/api/events", "/api/alerts", "/api/alerts/settings"):

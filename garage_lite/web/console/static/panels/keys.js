@@ -5,10 +5,12 @@ import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
 import { Notice, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
+import { withToast } from "../parts/toasts.js";
 import { to } from "../router.js";
 import { sanitizeName, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { keyBucketName } from "./bucket/name.js";
+import { keyBucketName, nameOf } from "./bucket/name.js";
+import { ShareLinks } from "./bucket/share-links.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
 import { Tokens } from "./keys/tokens.js";
@@ -22,9 +24,16 @@ function Keys() {
   const [importing, setImporting] = useState(false);
   const [weak, setWeak] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("keys.create")}</button>`;
-  const submit = async ({ name, days }) => {
+  const submit = async ({ name, days, bucketId, access }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
-    setMade(await change("CreateKey", { name, expiration }));
+    const key = await change("CreateKey", { name, expiration });
+    // The key exists now, so a failure must not leave the dialog open for a second one.
+    let bucket;
+    if (bucketId) await withToast(async () => {
+      const permissions = { read: true, write: access === "write" };
+      bucket = nameOf(await change("AllowBucketKey", { bucketId, accessKeyId: key.accessKeyId, permissions }));
+    });
+    setMade({ key, bucket });
     await result.reload();
   };
   const importKey = async ({ name, id, secret }) => {
@@ -40,16 +49,32 @@ function Keys() {
       <p class="soft">${t("keys.what")}</p>
       <${QueryResult} result=${result}>${(keys) => keys.length ? html`<${Table} keys=${keys} />`
         : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
+    <${ShareLinks} />
     <${Tokens} />
     ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
       <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
-      <${Expires} /><//>`}
+      <${BucketChoice} /><${Expires} /><//>`}
     ${importing && html`<${FormDialog} title=${t("key_import.title")} action=${t("key_import.action")} close=${() => setImporting(false)} submit=${importKey}>
       <p class="hint">${t("key_import.hint")}</p>
       <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
       <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
       <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
-    ${made && html`<${NewKey} made=${made} close=${() => setMade(null)} />`}`;
+    ${made && html`<${NewKey} made=${made.key} bucket=${made.bucket} close=${() => setMade(null)} />`}`;
+}
+
+/** The fields that give a new key access to one bucket. */
+function BucketChoice() {
+  const { data: buckets = [] } = useQuery(() => read("ListBuckets"), []);
+  const [chosen, setChosen] = useState("");
+  const named = buckets.map((bucket) => [bucket.localAliases[0]?.alias, bucket])
+    .map(([alias, bucket]) => ({ id: bucket.id, name: (!bucket.globalAliases.length && alias) || nameOf(bucket) }))
+    .sort((a, b) => a.name.localeCompare(b.name));
+  return html`
+    <${Field} label=${t("keys.grant_bucket")} name="bucketId">${(attributes) => html`
+      <select ...${attributes} onChange=${(event) => setChosen(event.target.value)}><option value="">${t("keys.grant_none")}</option>
+        ${named.map(({ id, name }) => html`<option key=${id} value=${id}>${name}</option>`)}</select>`}<//>
+    ${chosen && html`<${Field} label=${t("keys.grant_access")} name="access">${(attributes) => html`<select ...${attributes}>
+      <option value="write">${t("keys.grant_write")}</option><option value="read">${t("keys.grant_read")}</option></select>`}<//>`}`;
 }
 
 function bucketNames(key) {

@@ -37,8 +37,8 @@ export function Panel() {
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
         <${ZoneWarnings} warnings=${layout.zoneWarnings} />
         <p class="soft">${durabilityText(layout.durability, pending)}</p>
-        ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
         <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} limit=${() => setLimiting(node)} leave=${() => setLeaving(node)} />`)}</ul>
+        ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
         ${leaving && html`<${RemoveNodeDialog} node=${leaving} close=${() => setLeaving(null)} reload=${result.reload} />`}
         ${limiting && html`<${Limit} node=${limiting} close=${() => setLimiting(null)} reload=${result.reload} />`}
         ${editing && html`<${Role} node=${editing} nodes=${nodes} layout=${layout} close=${() => setEditing(null)} reload=${result.reload} />`}`;

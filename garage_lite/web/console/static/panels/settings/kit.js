@@ -1,8 +1,7 @@
 // Creates a recovery kit: a file to download and a six-word passphrase to write down.
 import { change, read, useQuery } from "../../api.js";
-import { AsyncButton } from "../../parts/async-button.js";
 import { Copyable } from "../../parts/copy.js";
-import { Dialog } from "../../parts/dialog.js";
+import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
@@ -20,12 +19,13 @@ export function Kit() {
   const result = useQuery(kitState, []);
   const { data: layout } = useQuery(() => read("GetClusterLayout", { details: true }), []);
   const [made, setMade] = useState(null);
-  const make = () => withToast(async () => {
-    const kit = await change("CreateRecoveryKit");
+  const [asking, setAsking] = useState(false);
+  const make = async ({ password }) => {
+    const kit = await change("CreateRecoveryKit", undefined, undefined, password);
     save(kit.fileName, kit.kit);
     setMade(kit);
-    await result.reload();
-  });
+    result.reload();
+  };
   // The dialog asks the user to check the download, so only its button counts as saving the keys.
   const confirm = () => withToast(async () => {
     if (made.clusterKeyIds?.length) await change("MarkClusterKeysSaved", { ids: made.clusterKeyIds });
@@ -36,8 +36,10 @@ export function Kit() {
     ${layout && (layout.durability.copies > 1 ? html`<p class="hint">${t("kit.copies")}</p>`
       : html`<p class="hint">${t("kit.one_copy")} <a href="/manual/backup" target="_blank">${t("kit.backups")}</a></p>`)}
     ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : "warn"}>${t(`kit.${result.data}`)}<//>`}
-    <div><${AsyncButton} class="button" run=${make}>${t("kit.make")}<//></div>
-    ${made && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
+    <div><button class="button" onClick=${() => setAsking(true)}>${t("kit.make")}</button></div>
+    ${asking && html`<${FormDialog} title=${t("kit.title")} action=${t("kit.download")} close=${() => setAsking(false)} submit=${make}>
+      <p>${t("kit.password_why")}</p><${Password} /><//>`}
+    ${made && !asking && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
       <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} />
       <div class="actions"><button class="button primary" onClick=${confirm}>${t("done")}</button></div><//>`}</section>`;
 }

@@ -1,0 +1,26 @@
+// The list of share links, of one bucket or of all, with buttons to copy and revoke each.
+import { request, useQuery } from "../../api.js";
+import { copy } from "../../parts/copy.js";
+import { FormDialog } from "../../parts/dialog.js";
+import { QueryResult, Tag } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
+import { dateTime, sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+export function ShareLinks({ bucket }) {
+  const result = useQuery(() => request("/api/links", { query: { bucket: bucket?.id } }), [bucket?.id]);
+  const [revoking, setRevoking] = useState(null);
+  const revoke = async () => {
+    await request(`/api/links/${revoking.id}`, { method: "DELETE" }).finally(result.reload);
+    toast(t("links.revoked"));
+  };
+  return html`<section class="card stack"><div><h2>${t("links.title")}</h2><p class="hint">${t("links.hint")}</p></div>
+    <${QueryResult} result=${result}>${(links) => links.length === 0 ? html`<p class="soft">${t("links.none")}</p>`
+      : html`<ul class="names share-links">${links.map((link) => html`<li key=${link.id}>
+        <span><strong>${sanitizeName(link.file)}</strong> ${link.hasFile === false && html`<${Tag} kind="warn">${t("links.no_file")}<//>`}<br />
+          <span class="soft small-text">${!bucket && `${link.bucket} · `}${t("links.expires", { when: dateTime(link.until) })} · …${link.url.slice(-6)}</span></span>
+        <span class="row"><button class="button small" onClick=${() => withToast(() => copy(link.url))}>${t("links.copy")}</button>
+          <button class="button small" onClick=${() => setRevoking(link)}>${t("links.revoke")}</button></span></li>`)}</ul>`}<//>
+    ${revoking && html`<${FormDialog} title=${t("links.revoke_title")} action=${t("links.revoke")} danger close=${() => setRevoking(null)} submit=${revoke}>
+      <p class="share-name">${t("links.revoke_hint", { name: sanitizeName(revoking.file) })}</p><//>`}</section>`;
+}

@@ -1,0 +1,77 @@
+"""Tests how share links are stored, bounded, revoked and cleaned up."""
+
+import pytest
+
+from garage_lite.core.limits import SHARE_LINKS_MAX
+from garage_lite.core.store.share_links import (
+    ShareLink,
+    ShareLinks,
+    TooManyLinks,
+    find_link,
+    token_text,
+    valid_links,
+)
+from garage_lite.web.admin.health.alerts import cluster_settings
+from garage_lite.web.http.middleware import request_line
+from tests.core.layout.build import node
+
+DAY = 86_400_000
+
+
+def links_of(lone, number):
+    return ShareLinks(cluster_settings(lone.context), lone.context.catalog, node(number))
+
+
+def link_to(bucket, number, key="k", expires_ms=DAY):
+    return ShareLink(token_text(number.to_bytes(16)), bucket, key, "e" * 32, expires_ms)
+
+
+async def test_a_revocation_holds_whatever_the_creator_writes_later(lone):
+    bucket, catalog = await lone.bucket(), lone.context.catalog
+    first, second = link_to(bucket, 1), link_to(bucket, 2)
+    await links_of(lone, 1).add(first, 0)
+    ((name, before),) = catalog.settings("links:").items()
+    await links_of(lone, 2).revoke(first, 0)
+    assert catalog.setting(name) == before
+    await links_of(lone, 1).add(second, 0)
+    await links_of(lone, 2).clean_up([node(1), node(2)], 0)
+    assert valid_links(catalog, 0) == [second]
+    await cluster_settings(lone.context).set(name, before)
+    assert find_link(catalog, first.token, 0) is None
+
+
+async def test_expired_links_are_removed_also_for_a_node_that_left(lone):
+    bucket, catalog = await lone.bucket(), lone.context.catalog
+    for number in (1, 2, 3):
+        await links_of(lone, number).add(link_to(bucket, number), 0)
+    token, members = link_to(bucket, 3).token, [node(1), node(2)]
+    await links_of(lone, 1).clean_up(members, DAY - 1)
+    assert find_link(catalog, token, DAY - 1) and not find_link(catalog, token, DAY)
+    await links_of(lone, 1).clean_up(members, 3 * DAY)
+    assert list(catalog.settings("links:")) == [f"links:{node(2).hex()[:16]}"]
+
+
+async def test_links_end_with_their_bucket(lone):
+    bucket = await lone.bucket()
+    await links_of(lone, 1).add(link_to(bucket, 1), 0)
+    await lone.do("DeleteBucket", {"id": bucket})
+    assert valid_links(lone.context.catalog, 0) == []
+
+
+@pytest.mark.parametrize(("key_bytes", "most"), [(80, SHARE_LINKS_MAX), (1024, 38)])
+async def test_a_full_list_has_room_again_after_a_revocation(lone, key_bytes, most):
+    bucket, links = await lone.bucket(), links_of(lone, 1)
+    made = [link_to(bucket, number, "k" * key_bytes, 2**41) for number in range(most + 1)]
+    stored = {"links": list(map(list, made[: most - 1])), "revoked": []}
+    await cluster_settings(lone.context).set(f"links:{node(1).hex()[:16]}", stored)
+    await links.add(made[-2], 0)
+    with pytest.raises(TooManyLinks):
+        await links.add(made[-1], 0)
+    await links_of(lone, 2).revoke(made[0], 0)
+    await links.add(made[-1], 0)
+    assert valid_links(lone.context.catalog, 0) == made[1:]
+
+
+def test_the_log_hides_a_token():
+    line = request_line("GET", f"/_s/{token_text(bytes(16))}?a", 200, 0, 0, "key", "-", "1", "")
+    assert line.startswith("GET /_s/...?a 200")
