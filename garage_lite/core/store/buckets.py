@@ -458,6 +458,16 @@ class Buckets:
                     aborted += 1
         return aborted
 
+    async def first_uploads(self, bucket_id: BucketId, limit: int) -> list[tuple[bytes, VersionId]]:
+        """Return the keys and ids of up to `limit` uploads that prevent the bucket's deletion.
+        Unlike a listing, this includes those whose abort was interrupted."""
+        found = []
+        async for row_key, _ in self._open_uploads(bucket_id):
+            found.append((upload_name_of(row_key), upload_id_of(row_key)))
+            if len(found) == limit:
+                break
+        return found
+
     async def _open_uploads(
         self, bucket_id: BucketId, pushed_rows: Sequence[Update] = ()
     ) -> AsyncIterator[tuple[bytes, Upload]]:

@@ -8,9 +8,11 @@ import random
 import pytest
 
 from garage_lite.core.model.access.settings import OWNERSHIP, PUBLIC_ACCESS_BLOCK, Block
+from garage_lite.core.model.rowkeys import upload_row
 from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.versions import emptying, scan
 from garage_lite.core.store.versions.recovery import undelete
+from garage_lite.core.table.schema import Update
 from garage_lite.web.admin.handlers.versions import operations
 from tests.web.admin.test_bucket_restore import Versioned
 
@@ -141,6 +143,18 @@ async def test_emptying_notices_a_write_behind_it_and_refuses_a_bad_position(lon
         if part["versions"] == 3:
             await bucket.put(b"a", b"1")
     assert not part["empty"]
+
+
+async def test_emptying_finishes_an_interrupted_abort(lone):
+    bucket = await new_bucket(lone)
+    upload_id, upload = await lone.context.uploads.create(
+        CreateUploadRequest(bucket.row, b"big", "app")
+    )
+    fenced = Update(upload_row(bucket.id, b"big", upload_id), upload.after("fence").encode())
+    await lone.context.storage.tables.write([fenced])
+    await lone.refused("DeleteBucket", {"id": bucket.hex})
+    assert sum([part["uploads"] async for part in responses(bucket, "EmptyBucket")]) == 1
+    await lone.do("DeleteBucket", {"id": bucket.hex})
 
 
 async def set_policy(bucket, *statements):

@@ -13,10 +13,11 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import CallerError, NoSuchUpload
+from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.multipart.listing import UploadEntry
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.service import Objects
@@ -84,9 +85,11 @@ def plan_current(page: VersionPage) -> tuple[list[VersionEntry], VersionListMark
 class Emptying:
     """Runs steps, and adds up what they did in `report`."""
 
-    def __init__(self, listing: Listing, objects: Objects, uploads: Uploads, bucket: Bucket):
+    def __init__(
+        self, buckets: Buckets, listing: Listing, objects: Objects, uploads: Uploads, bucket: Bucket
+    ) -> None:
         self._listing, self._objects, self._uploads = listing, objects, uploads
-        self._bucket = bucket
+        self._buckets, self._bucket = buckets, bucket
         self.report = EmptyingReport()
 
     async def step(self, at: EmptyingPosition) -> EmptyingPosition | None:
@@ -107,16 +110,16 @@ class Emptying:
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""
 
-        async def abort(entry: UploadEntry) -> bool:
+        async def abort(key: bytes, upload_id: VersionId) -> bool:
             with suppress(NoSuchUpload):  # completed or aborted concurrently
-                await self._uploads.abort(self._bucket.id, entry.key, entry.upload_id)
+                await self._uploads.abort(self._bucket.id, key, upload_id)
                 return True
             return False
 
-        page = await self._uploads.list_uploads(self._bucket.id, limit=STEP_UPLOADS)
-        aborted = sum([done async for done in map_bounded(abort, [(e,) for e in page.entries])])
+        found = await self._buckets.first_uploads(self._bucket.id, STEP_UPLOADS)
+        aborted = sum([done async for done in map_bounded(abort, found)])
         self.report.uploads += aborted
-        return page.next is not None and aborted > 0
+        return len(found) == STEP_UPLOADS and aborted > 0
 
     async def _remove(self, entries: Sequence[VersionEntry]) -> None:
         if not entries:

@@ -48,7 +48,7 @@ async def empty_bucket(context: StoreContext, fields: AdminFields) -> Any:
     marker, phase = parse_cursor(fields.optional_text("after"), "|".join(Phase))
     fields.end()
     listing = Listing(context.storage.tables)
-    emptying = Emptying(listing, Objects(context.storage), context.uploads, bucket)
+    emptying = Emptying(context.buckets, listing, Objects(context.storage), context.uploads, bucket)
     at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
     steps, until_us = 0, context.clock.monotonic_us() + EMPTYING_US
     while at is not None and steps < EMPTYING_STEPS_MAX:
@@ -57,7 +57,7 @@ async def empty_bucket(context: StoreContext, fields: AdminFields) -> Any:
             break
     is_empty = at is None and not (
         (await listing.versions(bucket.id, limit=1)).entries
-        or (await context.uploads.list_uploads(bucket.id, limit=1)).entries
+        or await context.buckets.first_uploads(bucket.id, 1)
     )
     report = emptying.report
     return {

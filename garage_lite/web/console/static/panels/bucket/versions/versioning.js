@@ -48,11 +48,11 @@ function Usage({ bucket }) {
       if (requestId === latestRequest.current) setState({ ...total, error });
     }
   };
-  // Counting again whenever a busy bucket's size changes would never end, so only emptying does.
+  useEffect(() => () => { latestRequest.current += 1; }, []);
+  // A count that has not reached the end is not restarted, or a busy bucket's would never finish.
   useEffect(() => {
-    count(NOTHING);
-    return () => { latestRequest.current += 1; };
-  }, [bucket.id, bucket.objects === 0 && bucket.bytes]);
+    if (!state.next || !bucket.bytes) count(NOTHING);
+  }, [bucket.bytes]);
   const values = { n: state.oldVersions, size: bytes(state.oldBytes) };
   if (state.error) return html`<${ErrorNotice} error=${state.error} reload=${() => count(state)} />`;
   if (state.busy) return html`<p class="soft">${t("versions.counting", values)}</p>`;
