@@ -82,7 +82,7 @@ def test_presets(watched, node, client):
     page.set_viewport_size(NARROW)
     check_fits(page)
     page.get_by_role("link", name="Settings").last.click()
-    expect(page.get_by_text("Remove old versions 14 days after")).to_be_visible()
+    expect(page.get_by_text("Lifecycle rule: Remove old versions 14 days after")).to_be_visible()
     page.goto(f"{node.url}/#/keys/{info()['presetKeys'][0]['accessKeyId']}")
     expect(page.get_by_text("is a vault key")).to_be_visible()
 
