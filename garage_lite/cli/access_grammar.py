@@ -6,9 +6,7 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
-_BUCKET: Final = Positional(
-    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
-)
+_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 
 ACCESS: Final = (
     command(
@@ -31,7 +29,7 @@ ACCESS: Final = (
         "bucket block-public-access",
         "Show or set whether public access is blocked",
         _BUCKET,
-        flag("--enable", "Ignore and refuse public policies and ACLs, and close the website"),
+        flag("--enable", "Block public policies and ACLs, and disable the website"),
         flag("--disable", "Remove the block"),
         run="remote.access:block_public_access",
     ),

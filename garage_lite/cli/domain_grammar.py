@@ -18,17 +18,19 @@ DOMAIN: Final = (
         "domain set",
         "Serve HTTPS under a domain, or change the given settings",
         Positional("DOMAIN", "The S3 endpoint's name, such as example.org", required=False),
-        value_option("--email", "ADDRESS", "Your address, for the certificate authority"),
+        value_option("--email", "ADDRESS", "Your email address, for the certificate authority"),
         flag("--accept-terms", "Accept the certificate authority's terms of service"),
-        flag("--http", "Prove the names on port 80 (HTTP-01), which is the default"),
-        value_option("--dns", "PROVIDER", "Prove the names with DNS records (DNS-01)"),
+        flag("--http", "Validate the domain on port 80 (HTTP-01, the default)"),
+        value_option("--dns", "PROVIDER", "Validate the domain with DNS records (DNS-01)"),
         value_option(
             "--dns-credentials", "FILE", "File with NAME=value lines, or - for stdin", kind="file"
         ),
         value_option("--dns-resolver", "ADDRESS", "DNS server to ask instead of the system's"),
         value_option("--dns-propagation-check", "on|off", "Wait for all name servers [on]"),
         value_option("--public-console", "on|off", "Serve the console at console.DOMAIN [off]"),
-        value_option("--acme-directory", "URL", "Another certificate authority [Let's Encrypt]"),
+        value_option(
+            "--acme-directory", "URL", "ACME directory of the certificate authority [Let's Encrypt]"
+        ),
         value_option("--acme-ca", "FILE", "Root certificate of that server, as PEM", kind="file"),
         _NO_WAIT,
         run="remote.domain:set_domain",
@@ -36,7 +38,7 @@ DOMAIN: Final = (
     command(
         "domain renew",
         "Retry the certificates that have failed",
-        flag("--force", "Also replace the certificates that are not due"),
+        flag("--force", "Also renew certificates that are not due yet"),
         _NO_WAIT,
         run="remote.domain:renew",
     ),

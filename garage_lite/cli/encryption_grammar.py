@@ -13,9 +13,7 @@ ENCRYPTION: Final = (
         flag("--enable", "Encrypt new objects with the cluster key (SSE-S3)"),
         flag("--disable", "Encrypt only the objects whose upload asks for it"),
         flag("--new-buckets", "Show or set the default for buckets that are created later"),
-        Positional(
-            "BUCKET", "Bucket: a global alias, or an id or its prefix", False, kind="bucket"
-        ),
+        Positional("BUCKET", "Bucket: global alias, id or id prefix", False, kind="bucket"),
         run="remote.bucket:encryption",
     ),
 )

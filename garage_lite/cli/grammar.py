@@ -18,34 +18,30 @@ from garage_lite.cli.protection_grammar import PROTECTION
 from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
 from garage_lite.cli.versions_grammar import VERSIONS
 
-_YES: Final = flag("--yes", "Really do it")
-_LOCAL: Final = value_option("--local", "KEY", "In the name space of this access key", kind="key")
+_YES: Final = flag("--yes", "Confirm the operation")
+_LOCAL: Final = value_option("--local", "KEY", "Use a local alias of this access key", kind="key")
 _EXPIRES: Final = value_option("--expires-in", "DURATION", "Valid for this long, for example 90d")
-_NEVER: Final = flag("--never-expires", "Valid for ever")
-_SCOPE: Final = value_option(
-    "--scope", "NAMES", "API endpoints it may use, separated by commas, or *"
-)
+_NEVER: Final = flag("--never-expires", "Never expire")
+_SCOPE: Final = value_option("--scope", "NAMES", "Allowed API endpoints, separated by commas, or *")
 _PERMISSIONS: Final = (
     Option(("--key",), "Access key: id, name or unique prefix", "KEY", required=True, kind="key"),
-    flag("--read", "Reading objects"),
-    flag("--write", "Writing objects"),
-    flag("--owner", "Settings of the bucket"),
+    flag("--read", "Permission to read objects"),
+    flag("--write", "Permission to write objects"),
+    flag("--owner", "Permission to change the bucket's settings"),
 )
-_BUCKET: Final = Positional(
-    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
-)
+_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 _KEY: Final = Positional("KEY", "Access key: id, name or unique prefix", kind="key")
 _TOKEN: Final = Positional("TOKEN", "Token: id, name or unique prefix", kind="token")
-_BACKUP_FOLDER: Final = Positional("DIR", "The folder of the backup", kind="file")
-_FORCE_FOLDER: Final = flag("--force", "Use an empty folder although it was on another disk before")
+_BACKUP_FOLDER: Final = Positional("DIR", "Backup folder", kind="file")
+_FORCE_FOLDER: Final = flag("--force", "Use an empty folder even if it was on another disk before")
 
 BUCKETS: Final = (
     command("bucket list", "List buckets", run="remote.bucket:list_buckets"),
-    command("bucket info", "Show a bucket", _BUCKET, run="remote.bucket:info"),
+    command("bucket info", "Show a bucket's details", _BUCKET, run="remote.bucket:info"),
     command(
         "bucket create",
-        "Make a bucket",
-        Positional("BUCKET", "Its name"),
+        "Create a bucket",
+        Positional("BUCKET", "Bucket name"),
         run="remote.bucket:create",
     ),
     command("bucket delete", "Delete an empty bucket", _YES, _BUCKET, run="remote.bucket:delete"),
@@ -54,7 +50,7 @@ BUCKETS: Final = (
         "Restore a versioned bucket to its state at an earlier time",
         _BUCKET,
         Option(("--to",), 'For example "2026-01-31 18:30" or "2 hours ago"', "TIME", required=True),
-        value_option("--prefix", "PREFIX", "Only the keys that start with this"),
+        value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
         flag("--yes", "Restore; without this, only show a preview"),
         run="remote.bucket_restore:restore",
     ),
@@ -67,41 +63,51 @@ BUCKETS: Final = (
     ),
     command(
         "bucket alias",
-        "Give a bucket another name",
+        "Add an alias to a bucket",
         _BUCKET,
-        Positional("NEW-NAME", "The name"),
+        Positional("NEW-NAME", "Alias"),
         _LOCAL,
         run="remote.bucket:alias",
     ),
     command(
         "bucket unalias",
-        "Take a name from a bucket",
-        Positional("NAME", "The name", kind="bucket"),
+        "Remove an alias from a bucket",
+        Positional("NAME", "Alias", kind="bucket"),
         _LOCAL,
         run="remote.bucket:unalias",
     ),
     command(
-        "bucket allow", "Let a key use a bucket", _BUCKET, *_PERMISSIONS, run="remote.bucket:allow"
+        "bucket allow",
+        "Grant a key permissions on a bucket",
+        _BUCKET,
+        *_PERMISSIONS,
+        run="remote.bucket:allow",
     ),
     command(
-        "bucket deny", "Take that away again", _BUCKET, *_PERMISSIONS, run="remote.bucket:deny"
+        "bucket deny",
+        "Revoke a key's permissions on a bucket",
+        _BUCKET,
+        *_PERMISSIONS,
+        run="remote.bucket:deny",
     ),
     command(
         "bucket website",
-        "Serve a bucket as a web site",
-        flag("--allow", "Serve it"),
-        flag("--deny", "Don't"),
-        value_option("--index-document", "KEY", "For paths that end in / [index.html]", "-i"),
-        value_option("--error-document", "KEY", "For errors", "-e"),
+        "Enable or disable website hosting for a bucket",
+        flag("--allow", "Enable website hosting"),
+        flag("--deny", "Disable website hosting"),
+        value_option(
+            "--index-document", "KEY", "Index document, for paths that end in / [index.html]", "-i"
+        ),
+        value_option("--error-document", "KEY", "Error document", "-e"),
         _BUCKET,
         run="remote.bucket:website",
     ),
     command(
         "bucket set-quotas",
-        "Limit a bucket",
+        "Set a bucket's quotas",
         _BUCKET,
-        value_option("--max-size", "SIZE", "For example 30GiB, or none"),
-        value_option("--max-objects", "N", "A number, or none"),
+        value_option("--max-size", "SIZE", "Maximum size, for example 30GiB, or none"),
+        value_option("--max-objects", "N", "Maximum number of objects, or none"),
         run="remote.bucket:set_quotas",
     ),
     *ACCESS,
@@ -110,7 +116,7 @@ BUCKETS: Final = (
     command(
         "bucket cleanup-incomplete-uploads",
         "Abort old multipart uploads",
-        value_option("--older-than", "DURATION", "At least this old [1d]"),
+        value_option("--older-than", "DURATION", "Minimum age of the uploads [1d]"),
         Positional("BUCKET", "Buckets", many=True, kind="bucket"),
         run="remote.bucket:cleanup_uploads",
     ),
@@ -123,46 +129,58 @@ BUCKETS: Final = (
     ),
 )
 
-_CREATE_BUCKET: Final = flag("--create-bucket", "Make buckets by S3's CreateBucket")
+_CREATE_BUCKET: Final = flag("--create-bucket", "Permission to create buckets through the S3 API")
 
 KEYS: Final = (
     command("key list", "List access keys", run="remote.key:list_keys"),
     command(
         "key info",
-        "Show a key",
+        "Show an access key's details",
         _KEY,
-        flag("--show-secret", "With its secret"),
-        flag("--key-id", "Print the id alone"),
-        flag("--secret-key", "Print the secret alone"),
+        flag("--show-secret", "Also show the secret key"),
+        flag("--key-id", "Print only the key id"),
+        flag("--secret-key", "Print only the secret key"),
         run="remote.key:info",
     ),
     command(
         "key create",
-        "Make a key",
-        Positional("NAME", "Its name [Unnamed key]", required=False),
+        "Create an access key",
+        Positional("NAME", "Key name [Unnamed key]", required=False),
         _EXPIRES,
         run="remote.key:create",
     ),
     command(
         "key rename",
-        "Rename a key",
+        "Rename an access key",
         _KEY,
-        Positional("NEW-NAME", "The name"),
+        Positional("NEW-NAME", "Alias"),
         run="remote.key:rename",
     ),
     command(
         "key set", "Change a key's expiry", _KEY, _EXPIRES, _NEVER, run="remote.key:set_expiry"
     ),
-    command("key delete", "Delete a key", _KEY, _YES, run="remote.key:delete"),
+    command("key delete", "Delete an access key", _KEY, _YES, run="remote.key:delete"),
     command("key delete-expired", "Delete expired keys", _YES, run="remote.key:delete_expired"),
-    command("key allow", "Let a key do more", _KEY, _CREATE_BUCKET, run="remote.key:allow"),
-    command("key deny", "Take that away again", _KEY, _CREATE_BUCKET, run="remote.key:deny"),
+    command(
+        "key allow",
+        "Grant a key permission to create buckets",
+        _KEY,
+        _CREATE_BUCKET,
+        run="remote.key:allow",
+    ),
+    command(
+        "key deny",
+        "Revoke a key's permission to create buckets",
+        _KEY,
+        _CREATE_BUCKET,
+        run="remote.key:deny",
+    ),
     command(
         "key import",
-        "Add a key made elsewhere",
-        Positional("KEY-ID", "Its id"),
-        Positional("SECRET-KEY", "Its secret"),
-        Option(("-n",), "Its name [Imported key]", "NAME"),
+        "Import an existing access key",
+        Positional("KEY-ID", "Access key id"),
+        Positional("SECRET-KEY", "Secret key"),
+        Option(("-n",), "Key name [Imported key]", "NAME"),
         _YES,
         run="remote.key:import_key",
     ),
@@ -170,7 +188,7 @@ KEYS: Final = (
         "key export-env",
         "Print a key as environment variables",
         _KEY,
-        value_option("--prefix", "TEXT", "Before each name [AWS_]"),
+        value_option("--prefix", "TEXT", "Prefix of the variable names [AWS_]"),
         run="remote.key:export_environment",
     ),
 )
@@ -180,27 +198,27 @@ TOKENS: Final = (
     command("admin-token info", "Show a token", _TOKEN, run="remote.admin_token:info"),
     command(
         "admin-token create",
-        "Make a token",
-        Positional("NAME", "Its name", required=False),
+        "Create a token",
+        Positional("NAME", "Bucket name", required=False),
         _EXPIRES,
         _SCOPE,
-        flag("--quiet", "Print the token alone", "-q"),
+        flag("--quiet", "Print only the token", "-q"),
         run="remote.admin_token:create",
     ),
     command(
         "admin-token rename",
         "Rename a token",
         _TOKEN,
-        Positional("NEW-NAME", "The name"),
+        Positional("NEW-NAME", "Alias"),
         run="remote.admin_token:rename",
     ),
     command(
         "admin-token set",
-        "Change a token",
+        "Change a token's expiry or scope",
         _TOKEN,
         _EXPIRES,
         _NEVER,
-        value_option("--scope", "NAMES", "What it may use, or +NAMES to add, -NAMES to take away"),
+        value_option("--scope", "NAMES", "Allowed endpoints, or +NAMES to add, -NAMES to remove"),
         run="remote.admin_token:set_token",
     ),
     command("admin-token delete", "Delete a token", _TOKEN, _YES, run="remote.admin_token:delete"),
@@ -221,31 +239,37 @@ GLOBAL_OPTIONS: Final = (
         "-c",
         "file",
     ),
-    value_option("--rpc-host", "ID@HOST:PORT", "Node to talk to [GARAGE_RPC_HOST]", "-h"),
+    value_option("--rpc-host", "ID@HOST:PORT", "Node to connect to [GARAGE_RPC_HOST]", "-h"),
     value_option("--rpc-secret", "HEX", "The cluster's secret [GARAGE_RPC_SECRET]", "-s"),
     value_option(
-        "--rpc-secret-file", "FILE", "File that holds it [GARAGE_RPC_SECRET_FILE]", kind="file"
+        "--rpc-secret-file",
+        "FILE",
+        "File with the cluster's secret [GARAGE_RPC_SECRET_FILE]",
+        kind="file",
     ),
     value_option("--admin-token", "TOKEN", "Admin API token [GARAGE_ADMIN_TOKEN]"),
     value_option(
-        "--admin-token-file", "FILE", "File that holds it [GARAGE_ADMIN_TOKEN_FILE]", kind="file"
+        "--admin-token-file",
+        "FILE",
+        "File with the Admin API token [GARAGE_ADMIN_TOKEN_FILE]",
+        kind="file",
     ),
     value_option("--metrics-token", "TOKEN", "Metrics token [GARAGE_METRICS_TOKEN]"),
     value_option(
         "--metrics-token-file",
         "FILE",
-        "File that holds it [GARAGE_METRICS_TOKEN_FILE]",
+        "File with the metrics token [GARAGE_METRICS_TOKEN_FILE]",
         kind="file",
     ),
     flag("--allow-world-readable-secrets", "Accept secret files that others can read"),
 )
 
-_ALL_NODES: Final = flag("--all-nodes", "On all nodes of the cluster", "-a")
+_ALL_NODES: Final = flag("--all-nodes", "Run on all nodes of the cluster", "-a")
 _NODE_OPTION: Final = value_option(
-    "--node", "NODE", "On this node: its id, or a unique prefix", kind="node"
+    "--node", "NODE", "Run on this node: id or unique prefix", kind="node"
 )
 _NODE: Final = Positional("NODE", "Node id, or a unique prefix", kind="node")
-_FOLLOW: Final = flag("--follow", "Stay and show how it goes, until it is done", "-f")
+_FOLLOW: Final = flag("--follow", "Show progress until it finishes", "-f")
 
 
 SHELLS: Final = {
@@ -269,30 +293,31 @@ _NODE_COMMANDS: Final = (
         value_option(
             "--console-address", "ADDRESS", "With a volume: address of the console [:9001]"
         ),
-        flag("--single-node", "Set up a layout of this node alone"),
-        flag("--default-access-key", "Make the key of GARAGE_DEFAULT_ACCESS_KEY, ..._SECRET_KEY"),
-        flag("--default-bucket", "Make the bucket GARAGE_DEFAULT_BUCKET for that key"),
+        flag("--single-node", "Create a single-node layout automatically"),
+        flag(
+            "--default-access-key",
+            "Create the key given by GARAGE_DEFAULT_ACCESS_KEY and GARAGE_DEFAULT_SECRET_KEY",
+        ),
+        flag("--default-bucket", "Create the bucket GARAGE_DEFAULT_BUCKET for that key"),
         run="local.server:server",
     ),
     command(
         "appliance",
-        "Run a box that is set up in the browser",
-        value_option(
-            "--directory", "DIR", "Where it keeps its settings [/var/lib/garage-lite]", "-d"
-        ),
+        "Run a node that is set up in the browser",
+        value_option("--directory", "DIR", "Settings directory [/var/lib/garage-lite]", "-d"),
         Option(("--console",), "Address of the console; may be repeated", "ADDRESS", True),
-        value_option("--s3", "ADDRESS", "Of the S3 API [[::]:3900]"),
-        value_option("--rpc", "ADDRESS", "For other nodes [[::]:3901]"),
-        value_option("--web", "ADDRESS", "Of the websites [[::]:3902]"),
+        value_option("--s3", "ADDRESS", "Address of the S3 API [[::]:3900]"),
+        value_option("--rpc", "ADDRESS", "Address for connections from other nodes [[::]:3901]"),
+        value_option("--web", "ADDRESS", "Address for websites [[::]:3902]"),
         value_option(
             "--caretaker",
             "SOCKET",
-            "Where root takes requests [/run/garage-lite-caretaker.socket]",
+            "Socket of the privileged helper [/run/garage-lite-caretaker.socket]",
             kind="file",
         ),
         Option(
             ("--code-file",),
-            "Write the setup code here until somebody has used it; may be repeated",
+            "Write the setup code to this file until it is used; may be repeated",
             "FILE",
             True,
             kind="file",
@@ -300,44 +325,44 @@ _NODE_COMMANDS: Final = (
         value_option(
             "--card",
             "DIR",
-            "The memory card's first partition: garage-lite.toml there may hold the setup code",
+            "The memory card's first partition, whose garage-lite.toml may set the setup code",
             kind="file",
         ),
         run="local.appliance:appliance",
     ),
     command(
         "setup-code",
-        "Print the code with which the console's first password is set",
-        value_option("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
+        "Print the setup code for setting the console's first password",
+        value_option("--directory", "DIR", "Settings directory [/var/lib/garage-lite]", "-d"),
         run="local.appliance:setup_code",
     ),
     command(
         "reset-admin",
-        "Forget the console's password, and print a code to set a new one",
-        value_option("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
+        "Reset the console password, and print a code to set a new one",
+        value_option("--directory", "DIR", "Settings directory [/var/lib/garage-lite]", "-d"),
         run="local.appliance:reset_admin",
     ),
     command(
         "update",
-        "Install a new version of the program, and go back if it does not run",
-        flag("--downgrade", "Also an older version"),
-        flag("--no-way-back", "Also one whose data this version can't read"),
+        "Install a new version, and roll back if it fails to start",
+        flag("--downgrade", "Allow an older version"),
+        flag("--no-way-back", "Allow a version that can't be rolled back"),
         Positional(
-            "SOURCE", "Its .update file, or the folder or https address with it", kind="file"
+            "SOURCE", "An .update file, or a folder or https URL that contains one", kind="file"
         ),
         run="local.update:update",
     ),
-    command("status", "Nodes of the cluster", run="remote.status:status"),
+    command("status", "List the cluster's nodes and their status", run="remote.status:status"),
     command(
         "health",
-        "Health of the cluster; exit code 1 if it is unavailable",
+        "Show the cluster's health; exit code 1 if it is unavailable",
         flag("--quiet", "Print nothing", "-q"),
         run="remote.status:health",
     ),
     command(
         "node id",
         "Print this node's id and address",
-        flag("--quiet", "Print the id alone", "-q"),
+        flag("--quiet", "Print only the key id", "-q"),
         run="local.server:node_id",
     ),
     command(
@@ -348,9 +373,9 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "node invite",
-        "Make a join string, with which one new node can join the cluster",
+        "Create a join string that lets one new node join the cluster",
         value_option("--expires-in", "DURATION", "Valid for this long [24h]"),
-        flag("--quiet", "Print the join string alone", "-q"),
+        flag("--quiet", "Print only the join string", "-q"),
         run="remote.nodes:invite",
     ),
     command(
@@ -358,32 +383,32 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "node revoke",
-        "Take back an invitation",
-        Positional("ID", "Its id, or a unique beginning of it"),
+        "Revoke an invitation",
+        Positional("ID", "Invitation id, or a unique prefix"),
         run="remote.nodes:revoke",
     ),
     command(
         "node join",
-        "Join the cluster that a join string invites to; the node must not run",
+        "Join a cluster with a join string; the node must be stopped",
         Positional("STRING", "The join string"),
         run="local.join:join",
     ),
     command(
         "node admit",
-        "Admit a node's key to the cluster, also one that was removed",
-        Positional("ID", "64 hex digits"),
+        "Admit a node to the cluster, even one that was removed",
+        Positional("ID", "Full node id (64 hex digits)"),
         run="remote.nodes:admit",
     ),
     command(
         "node remove",
-        "Shut a node's key out of the cluster",
+        "Remove a node from the cluster and refuse its connections",
         _YES,
         Positional("ID", "Node id, or a unique prefix", kind="node"),
         run="remote.nodes:remove",
     ),
     command(
         "node limit",
-        "Show or set the most that a node may store",
+        "Show or set a node's storage limit",
         _ALL_NODES,
         _NODE_OPTION,
         Positional("SIZE", "New limit, for example 500G, or `none`", required=False),
@@ -391,28 +416,34 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "node reachable",
-        "Ask other nodes whether they can call this one",
+        "Check whether other nodes can connect to this one",
         run="remote.health:reachable",
     ),
-    command("events", "What went wrong in the cluster, the last first", run="remote.health:events"),
+    command(
+        "events", "List past problems in the cluster, newest first", run="remote.health:events"
+    ),
     command(
         "troubles",
-        "What is wrong now, and what can be done; exit code 1 if something is",
+        "List current problems and their fixes; exit code 1 if there are any",
         run="remote.health:troubles",
     ),
     command(
         "recovery-kit create",
         "Save this node's identity in an encrypted file; not a backup",
-        value_option("--output", "FILE", "Where to write it", "-o", "file"),
+        value_option("--output", "FILE", "File to write the recovery kit to", "-o", "file"),
         run="local.recovery:create",
     ),
     command(
         "recovery-kit restore",
         "Restore a stopped node's identity, but not its files",
-        Positional("FILE", "Its recovery kit", kind="file"),
+        Positional("FILE", "Recovery kit file", kind="file"),
         run="local.recovery:restore",
     ),
-    command("cluster-key list", "List the keys of SSE-S3", run="local.cluster_key:list_keys"),
+    command(
+        "cluster-key list",
+        "List the cluster keys used for SSE-S3",
+        run="local.cluster_key:list_keys",
+    ),
     command("cluster-key rotate", "Use a new key for new objects", run="local.cluster_key:rotate"),
     command(
         "cluster-key import",
@@ -422,7 +453,7 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "cluster-key give-up",
-        "Stop reporting a key that is lost for good",
+        "Stop reporting a key that is permanently lost",
         Positional("ID", "The key's id"),
         _YES,
         run="local.cluster_key:give_up",
@@ -431,7 +462,7 @@ _NODE_COMMANDS: Final = (
         "backup create",
         "Back up a single node into a folder, or update the backup there",
         _BACKUP_FOLDER,
-        flag("--verify", "Also read the blocks that the folder has, and replace damaged ones"),
+        flag("--verify", "Also verify the blocks already in the folder, and replace damaged ones"),
         _FORCE_FOLDER,
         run="local.backup:create_backup",
     ),
@@ -445,16 +476,18 @@ _NODE_COMMANDS: Final = (
         "backup restore",
         "Restore a backup to an empty, stopped node",
         _BACKUP_FOLDER,
-        value_option("--into", "DIR", "Put the node here, not at its earlier paths", kind="file"),
+        value_option(
+            "--into", "DIR", "Restore to this directory instead of the original paths", kind="file"
+        ),
         value_option("--directory", "DIR", "Restore for the appliance in DIR", kind="file"),
         value_option("--owner", "USER", "As root: the user who will run the node"),
-        flag("--partial", "Restore what is there even if blocks are missing or damaged"),
+        flag("--partial", "Restore even if some blocks are missing or damaged"),
         flag("--last-complete", "If the newest backup is incomplete, use the last complete one"),
         run="local.backup:restore_backup",
     ),
     command(
         "backup schedule",
-        "Make the node back itself up regularly",
+        "Schedule regular backups",
         Positional("DIR", "A folder that the node may write to", required=False, kind="file"),
         value_option("--every", "DURATION", "The interval, for example 6h [1d]"),
         flag("--off", "Turn scheduled backups off"),
@@ -465,22 +498,22 @@ _NODE_COMMANDS: Final = (
     command("backup status", "Show the schedule and the last backup", run="local.backup:status"),
     command(
         "stats",
-        "Statistics of the node and the cluster",
+        "Show statistics of the node and the cluster",
         _ALL_NODES,
         _NODE_OPTION,
         run="remote.status:stats",
     ),
     command(
         "worker list",
-        "Background workers",
-        flag("--busy", "Only those at work", "-b"),
-        flag("--errors", "Only those with errors", "-e"),
+        "List background workers",
+        flag("--busy", "Show only busy workers", "-b"),
+        flag("--errors", "Show only workers with errors", "-e"),
         _NODE_OPTION,
         run="remote.maintenance:worker_list",
     ),
     command(
         "worker info",
-        "One worker in detail",
+        "Show a worker's details",
         Positional("TID", "Task id", kind="worker"),
         _NODE_OPTION,
         run="remote.maintenance:worker_info",
@@ -490,56 +523,58 @@ _NODE_COMMANDS: Final = (
         "Show the workers' variables",
         _ALL_NODES,
         _NODE_OPTION,
-        Positional("VARIABLE", "Which; all if left out", required=False, kind="variable"),
+        Positional(
+            "VARIABLE", "Variable name; all variables if omitted", required=False, kind="variable"
+        ),
         run="remote.maintenance:worker_get",
     ),
     command(
         "worker set",
-        "Set a variable",
+        "Set a worker variable",
         _ALL_NODES,
         _NODE_OPTION,
-        Positional("VARIABLE", "Which", kind="variable"),
-        Positional("VALUE", "To what"),
+        Positional("VARIABLE", "Variable name", kind="variable"),
+        Positional("VALUE", "New value"),
         run="remote.maintenance:worker_set",
     ),
     command(
         "block list-errors",
-        "Blocks that could not be synced",
+        "List blocks that failed to resync",
         _NODE_OPTION,
         run="remote.blocks:block_errors",
     ),
     command(
         "block info",
-        "Where a block is referenced",
-        Positional("HASH", "Hash, or prefix"),
+        "Show a block's references",
+        Positional("HASH", "Block hash, or a unique prefix"),
         run="remote.blocks:block_info",
     ),
     command(
         "block retry-now",
-        "Sync blocks again now",
-        flag("--all", "All that had errors"),
+        "Retry the resync of blocks now",
+        flag("--all", "Retry all blocks with errors"),
         _NODE_OPTION,
-        Positional("HASH", "Hashes", required=False, many=True),
+        Positional("HASH", "Block hashes", required=False, many=True),
         run="remote.blocks:block_retry",
     ),
     command(
         "block purge",
         "Permanently delete all objects that use these blocks",
         _YES,
-        Positional("HASH", "Hashes", many=True),
+        Positional("HASH", "Block hashes", many=True),
         run="remote.blocks:block_purge",
     ),
     command(
         "meta snapshot",
         "Take a snapshot of the metadata",
-        flag("--all", "On all nodes of the cluster", "-a"),
+        flag("--all", "Run on all nodes of the cluster", "-a"),
         _NODE_OPTION,
         run="remote.maintenance:snapshot",
     ),
     command(
         "meta compact",
         "Free the space of deleted metadata",
-        flag("--all", "On all nodes of the cluster", "-a"),
+        flag("--all", "Run on all nodes of the cluster", "-a"),
         _NODE_OPTION,
         run="remote.maintenance:compact",
     ),
@@ -550,26 +585,26 @@ _NODE_COMMANDS: Final = (
         Option(("-a",), "Input engine", "ENGINE", required=True),
         Option(("-o",), "Output path", "PATH", required=True),
         Option(("-b",), "Output engine", "ENGINE", required=True),
-        value_option("--lmdb-map-size", "SIZE", "Accepted, without effect"),
+        value_option("--lmdb-map-size", "SIZE", "Accepted for compatibility; has no effect"),
         run="local.unsupported:convert_db",
     ),
     command(
         "json-api",
         "Call an endpoint of the Admin API and print its JSON",
-        Positional("ENDPOINT", "Name, for example GetClusterStatus", kind="endpoint"),
+        Positional("ENDPOINT", "Endpoint name, for example GetClusterStatus", kind="endpoint"),
         Positional("JSON", "Parameters; - reads them from standard input", required=False),
         run="remote.maintenance:json_api",
     ),
     command(
         "completions",
         "Print a completion script",
-        Positional("SHELL", "Which", choices=SHELLS),
+        Positional("SHELL", "Shell name", choices=SHELLS),
         run="completions:completions",
     ),
     command(
         "caretaker",
-        "Do as root what an appliance's node asks for; systemd runs it",
-        value_option("--user", "NAME", "Whom the node runs as [garage-lite]"),
+        "Run the appliance's privileged helper; started by systemd",
+        value_option("--user", "NAME", "User that the node runs as [garage-lite]"),
         hidden=True,
         run="local.privileged:caretaker",
     ),
@@ -581,8 +616,8 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "completion-words",
-        "Print what a shell may complete",
-        Positional("LINE", "What was typed so far"),
+        "Print shell completions for a command line",
+        Positional("LINE", "The command line typed so far"),
         hidden=True,
         run="completions:words",
     ),
@@ -594,65 +629,84 @@ REPAIRS: Final = {
     "versions": "Propagate deletions of objects",
     "mpu": "Propagate deletions of multipart uploads",
     "block-refs": "Propagate deletions of versions",
-    "block-rc": "Count block references again",
+    "block-rc": "Recount block references",
     "aliases": "Fix bucket aliases",
-    "rebalance": "Move blocks to their right data directory",
+    "rebalance": "Move blocks to the correct data directory",
     "clear-resync-queue": "Empty the block resync queue; run `repair blocks` afterwards",
     "scrub": "Read and check every block: start, pause, resume or cancel",
 }
 SCRUB_STEPS: Final = {
-    "start": "Begin now",
-    "pause": "Rest for a day, then go on",
-    "resume": "Go on now",
-    "cancel": "End it; the next one starts as scheduled",
+    "start": "Start a scrub now",
+    "pause": "Pause for one day",
+    "resume": "Resume now",
+    "cancel": "Cancel this scrub; the next one starts as scheduled",
 }
 OFFLINE_REPAIRS: Final = {
-    "object_counters": "Objects and bytes of buckets",
+    "object_counters": "Object and byte counters of buckets",
     "k2v_item_counters": "K2V items",
 }
 
 _REPAIRS: Final = (
     command(
         "repair",
-        "Check and mend what is stored",
+        "Check and repair stored data",
         _ALL_NODES,
         _NODE_OPTION,
         _YES,
         _FOLLOW,
-        Positional("WHAT", "One of", choices=REPAIRS),
-        Positional("STEP", "For scrub, one of", required=False, choices=SCRUB_STEPS),
+        Positional("WHAT", "Type of repair", choices=REPAIRS),
+        Positional("STEP", "Scrub command", required=False, choices=SCRUB_STEPS),
         run="remote.maintenance:repair",
     ),
     command(
         "offline-repair",
-        "Count again what buckets hold; nothing to do here",
+        "Recount bucket contents; not needed in Garage Lite",
         _YES,
-        Positional("WHAT", "One of", choices=OFFLINE_REPAIRS),
+        Positional("WHAT", "Type of repair", choices=OFFLINE_REPAIRS),
         run="local.unsupported:offline_repair",
     ),
     command(
         "doctor",
-        "Check (and mend) what a stopped node has on its disks",
+        "Check, and optionally repair, the disks of a stopped node",
         value_option(
-            "--report", "FILE", "Write what is found as JSON to this new file", kind="file"
+            "--report", "FILE", "Write the findings as JSON to this new file", kind="file"
         ),
-        flag("--repair", "Mend it: adds and sets aside, deletes nothing"),
-        flag("--blocks", "Read and verify every block, too"),
-        value_option("--metadata-dir", "DIR", "In place of that of the configuration", kind="file"),
-        Option(("--data-dir",), "The same; may be repeated", "DIR", True, kind="file"),
+        flag("--repair", "Repair the damage; damaged files are quarantined, never deleted"),
+        flag("--blocks", "Also read and verify every block"),
+        value_option(
+            "--metadata-dir",
+            "DIR",
+            "Metadata directory to check instead of the configured one",
+            kind="file",
+        ),
+        Option(
+            ("--data-dir",),
+            "Data directory to check instead of the configured ones; may be repeated",
+            "DIR",
+            True,
+            kind="file",
+        ),
         run="local.doctor:doctor",
     ),
     command(
         "export",
-        "Write a bucket as ordinary files",
+        "Export a bucket as ordinary files",
         Positional("BUCKET", "Bucket name or id", kind="bucket"),
         Positional("DIR", "A new or empty directory, or that of an earlier export", kind="file"),
         flag("--all-versions", "Also export versions that are not current"),
         Option(("--sse-c-key-file",), "An SSE-C key; may be repeated", "FILE", True, kind="file"),
-        flag("--offline", "Read the disks of the stopped node, and never call a node"),
+        flag("--offline", "Read the disks of a stopped node instead of connecting to it"),
         value_option("--metadata-dir", "DIR", "Read this metadata directory offline", kind="file"),
-        Option(("--data-dir",), "Its data directory; may be repeated", "DIR", True, kind="file"),
-        value_option("--cluster-key-file", "FILE", "Its cluster keys, for SSE-S3", kind="file"),
+        Option(
+            ("--data-dir",),
+            "Data directory to read offline; may be repeated",
+            "DIR",
+            True,
+            kind="file",
+        ),
+        value_option(
+            "--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects", kind="file"
+        ),
         run="export.command:export",
     ),
 )
@@ -660,36 +714,38 @@ _REPAIRS: Final = (
 _LAYOUT: Final = (
     command(
         "layout assign",
-        "Give nodes a role",
+        "Assign a role to nodes",
         Positional("NODE", "Node ids, or unique prefixes", many=True, kind="node"),
         value_option("--zone", "ZONE", "Zone the node is in", "-z"),
-        value_option("--capacity", "SIZE", "Space it gives, for example 500G", "-c"),
-        flag("--gateway", "It stores nothing", "-g"),
+        value_option("--capacity", "SIZE", "Storage capacity, for example 500G", "-c"),
+        flag("--gateway", "Make the node a gateway, which stores no data", "-g"),
         Option(("-t", "--tag"), "A tag; may be repeated", "TAG", many=True),
         Option(("--replace",), "Node it replaces; may be repeated", "NODE", True, kind="node"),
         run="remote.layout:assign",
     ),
-    command("layout remove", "Take a node's role away", _NODE, run="remote.layout:remove"),
+    command("layout remove", "Remove a node's role", _NODE, run="remote.layout:remove"),
     command(
         "layout config",
-        "Set parameters of the layout",
-        value_option("--redundancy", "N|none|max", "Zones that must hold each object", "-r"),
+        "Set layout parameters",
+        value_option(
+            "--redundancy", "N|none|max", "Minimum number of zones that store each object", "-r"
+        ),
         run="remote.layout:configure",
     ),
-    command("layout show", "Show the layout and what is staged", run="remote.layout:show"),
+    command("layout show", "Show the layout and the staged changes", run="remote.layout:show"),
     command(
         "layout apply",
-        "Apply what is staged",
-        value_option("--version", "N", "The new version's number, as a check"),
+        "Apply the staged changes",
+        value_option("--version", "N", "Number of the new layout version, as a safety check"),
         run="remote.layout:apply",
     ),
-    command("layout revert", "Forget what is staged", _YES, run="remote.layout:revert"),
-    command("layout history", "Versions of the layout in use", run="remote.layout:history"),
+    command("layout revert", "Discard the staged changes", _YES, run="remote.layout:revert"),
+    command("layout history", "Show the history of layout versions", run="remote.layout:history"),
     command(
         "layout skip-dead-nodes",
-        "Go on without nodes that will not come back",
-        Option(("--version",), "Version to go on to", "N", required=True),
-        flag("--allow-missing-data", "Also give up data that only they have"),
+        "Finish a layout change without nodes that are permanently offline",
+        Option(("--version",), "Layout version to advance to", "N", required=True),
+        flag("--allow-missing-data", "Accept the loss of data that only those nodes have"),
         run="remote.layout:skip_dead_nodes",
     ),
 )

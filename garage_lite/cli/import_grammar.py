@@ -21,7 +21,7 @@ IMPORTS: Final = (
         value_option(
             "--garage-admin",
             "URL",
-            "Take keys and quotas from Garage's Admin API; set SOURCE_ADMIN_TOKEN",
+            "Import keys and quotas from Garage's Admin API; set SOURCE_ADMIN_TOKEN",
         ),
         value_option("--region", "REGION", "Region of the source [detected]"),
         value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format", kind="file"),

@@ -9,9 +9,9 @@ from garage_lite.cli.shell.command import Positional, command, flag, value_optio
 _NAME: Final = Positional("NAME", "Name of the mirror")
 _OPTIONS: Final = (
     value_option("--every", "DURATION", "Time between runs, such as 15min or 1d [1h]"),
-    flag("--delete", "Delete all objects there that the bucket does not have"),
+    flag("--delete", "Delete remote objects that are not in the bucket"),
     value_option(
-        "--bandwidth", "LIMIT", 'Bytes a second, such as 2M or "2M 08:00-23:00" [0: none]'
+        "--bandwidth", "LIMIT", 'Bytes per second, such as 2M or "2M 08:00-23:00" [0: none]'
     ),
     value_option(
         "--alert-after", "DURATION", "Age of the copy that raises an alert [0: automatic]"
@@ -25,7 +25,7 @@ MIRRORS: Final = (
     command(
         "mirror add",
         "Copy a bucket to another S3 server on a schedule",
-        Positional("BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"),
+        Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket"),
         Positional(
             "URL",
             "https://SERVER[/BUCKET[/PREFIX]]. Its key comes from MIRROR_ACCESS_KEY_ID and"
@@ -40,7 +40,7 @@ MIRRORS: Final = (
         "Change, pause or resume a mirror",
         _NAME,
         *_OPTIONS,
-        flag("--no-delete", "Keep objects there that were deleted here"),
+        flag("--no-delete", "Keep remote objects that were deleted here"),
         flag("--credentials", "Replace the key, from the environment or a prompt"),
         flag("--pause", "Stop copying"),
         flag("--resume", "Continue copying"),
@@ -57,7 +57,7 @@ MIRRORS: Final = (
     ),
     command(
         "mirror remove",
-        "Stop a mirror for good, and leave its copy on the server",
+        "Remove a mirror, and keep its copy on the server",
         flag("--yes", "Confirm the removal"),
         _NAME,
         run="remote.transfer.mirror:remove",

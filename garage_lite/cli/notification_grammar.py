@@ -6,9 +6,7 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
-_BUCKET: Final = Positional(
-    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
-)
+_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 _TARGET: Final = Positional("TARGET", "Name of the target")
 
 NOTIFICATIONS: Final = (
@@ -71,7 +69,7 @@ NOTIFICATIONS: Final = (
     ),
     command(
         "notification status",
-        "Show the events that wait for delivery on each node",
+        "Show the events queued for delivery on each node",
         run="remote.notifications:status",
     ),
 )

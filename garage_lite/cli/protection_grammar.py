@@ -6,9 +6,7 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
-_BUCKET: Final = Positional(
-    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
-)
+_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 _KEY: Final = Option(
     ("--key",), "Access key: id, name or unique prefix", "KEY", required=True, kind="key"
 )

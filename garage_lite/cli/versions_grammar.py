@@ -6,9 +6,7 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Positional, command, flag
 
-_BUCKET: Final = Positional(
-    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
-)
+_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 
 VERSIONS: Final = (
     command(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -76,8 +77,8 @@ def test_status_of_nodes_without_roles_and_without_life(quiet: FakeNode, cli: Cl
         dddddddddddddddd  localhost  []    local  9.3 GiB              2 hours ago
         eeeeeeeeeeeeeeee  localhost               draining metadata..  never seen
 
-        A layout change waits for nodes that are down. Switch them on again.
-        If they are gone for good, `garage-lite layout history` shows how to go on.
+        A layout change is waiting for nodes that are down. Switch them on again.
+        If they are permanently gone, `garage-lite layout history` shows how to continue.
 
         ==== STAGED ROLE CHANGES ====
         ID                Tags  Zone   Capacity
@@ -103,10 +104,10 @@ def test_nodes_that_are_let_go(quiet: FakeNode, cli: Cli) -> None:
     ]
     told = text("""
 
-        These nodes have no role any more and still hold blocks that others should have: b90a0fe8e46f883c
+        These nodes no longer have a role, but still hold blocks to transfer: b90a0fe8e46f883c
 
-        These nodes have given everything away and can be turned off: cccccccccccccccc
-        """)  # noqa: E501 - as wide as it is
+        These nodes have transferred all their data and can be turned off: cccccccccccccccc
+        """)
     assert out.endswith(told)
     found = {"currentVersion": 2, "minAck": 2, "versions": [], "updateTrackers": None}
     quiet.answers["GetClusterLayoutHistory"] = found
@@ -164,6 +165,10 @@ def test_layout_show_with_changes(node: FakeNode, cli: Cli) -> None:
         (Type `garage-lite` in place of `garage`.)
         You can also revert all proposed changes with: garage-lite layout revert
         """)
+    with mock.patch("sys.stdout.isatty", return_value=True):
+        in_terminal = cli("layout", "show")[1]
+    assert "\n    garage-lite layout apply --version 1\n" in in_terminal
+    assert "garage layout" not in in_terminal
     node.answers["PreviewClusterLayoutChanges"] = {"error": "too few nodes"}
     assert "Error while trying to compute the assignment: too few nodes" in cli("layout", "show")[1]
 
@@ -196,7 +201,7 @@ def test_layout_assign(quiet: FakeNode, cli: Cli) -> None:
         ("assign b9 -c 1G", "Please specify a zone with the -z flag"),
         ("assign b9 -z z", "Please specify a capacity with the -c flag"),
         ("assign b9 -z z -c 1G -g", "Please specify only -c or -g"),
-        ("assign b9 -z z -c 0", "-c: a capacity of 0"),
+        ("assign b9 -z z -c 0", "-c: the capacity must not be 0"),
         ("assign b9 -z z -c lots", "-c: 'lots' is no size"),
         ("config", "Please specify an action for `garage-lite layout config`"),
         ("config -r some", "zone redundancy must be 'none'/'max' or an integer"),
@@ -290,9 +295,9 @@ def test_layout_history(node: FakeNode, cli: Cli) -> None:
 
         Waiting for these nodes to sync their data to version #2: 915ea2a3ce71ff09, b90a0fe8e46f883c (not connected)
 
-        The change waits for nodes that are down: b90a0fe8e46f883c
-        Switch them on again, and it continues by itself.
-        They may have the only copy of some writes. If they are gone for good, give those up:
+        The change is waiting for nodes that are down: b90a0fe8e46f883c
+        Switch them on again, and it will continue automatically.
+        They may have the only copy of some writes. If they are permanently gone, accept that loss:
         `garage-lite layout skip-dead-nodes --version 2 --allow-missing-data`
         """)  # noqa: E501 - as wide as it is
     )
@@ -486,7 +491,7 @@ def test_repair_and_snapshot(node: FakeNode, cli: Cli) -> None:
     node.answers["CreateMetadataSnapshot"] = {"success": {}, "error": {TWO: "no room"}}
     code, out, err = cli("meta", "snapshot", "--all")
     assert code == 1 and "b90a0fe8e46f883c  Error: no room\n" in out
-    assert err == "Error: 1 nodes returned an error\n"
+    assert err == "Error: 1 node returned an error\n"
 
 
 def test_a_node_that_can_not(node: FakeNode, cli: Cli) -> None:
@@ -500,4 +505,4 @@ def test_status_names_who_is_catching_up_beside_what_scripts_read(
     before = cli("status")[1]
     quiet.answers["GetClusterStatus"]["nodes"][0]["catchingUp"] = True
     _, out, warned = cli("status")
-    assert out == before and "915ea2a3ce71ff09 is still getting its copies" in warned
+    assert out == before and "915ea2a3ce71ff09 is still receiving its copies" in warned

@@ -53,7 +53,7 @@ def test_node_invite(node: FakeNode, cli: Cli) -> None:
 
 def test_node_invitations_and_revoke(node: FakeNode, cli: Cli) -> None:
     node.answers["ListClusterInvitations"] = []
-    assert cli("node", "invitations") == (0, "No invitation of this node is open.\n", "")
+    assert cli("node", "invitations") == (0, "This node has no open invitations.\n", "")
     opened = {"id": "7e57" * 4, "expiration": "2026-01-31T12:00:00Z", "joinedBy": None}
     used = opened | {"id": "0bad" * 4, "joinedBy": "ab" * 32}
     node.answers["ListClusterInvitations"] = [opened, used]
@@ -66,7 +66,7 @@ def test_node_invitations_and_revoke(node: FakeNode, cli: Cli) -> None:
     assert cli("node", "revoke", "7e57") == (0, "Success.\n", "")
     assert node.last("RevokeClusterInvitation") == {"id": "7e57"}
     node.answers["RevokeClusterInvitation"] = used
-    assert "ab" * 32 + " has joined by it and stays" in cli("node", "revoke", "0bad")[1]
+    assert "ab" * 32 + " has already joined with it" in cli("node", "revoke", "0bad")[1]
 
 
 def test_node_admit_and_remove(node: FakeNode, cli: Cli) -> None:

@@ -487,4 +487,4 @@ def test_json_api(node: FakeNode, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> 
     assert "é" in out
     assert json.loads(cli("json-api", "Echo")[1])["asked"] == {}
     code, _, err = cli("json-api", "Echo", "{")
-    assert code == 1 and err.startswith("Error: the parameters are no JSON")
+    assert code == 1 and err.startswith("Error: the parameters are not valid JSON")

@@ -176,11 +176,11 @@ def test_errors(line: str, message: str) -> None:
         ("bucket -h", "Usage: garage-lite [OPTIONS] bucket <COMMAND>"),
         ("bucket help", "Usage: garage-lite [OPTIONS] bucket <COMMAND>"),
         ("help bucket", "Usage: garage-lite [OPTIONS] bucket <COMMAND>"),
-        ("bucket create --help", "Make a bucket"),
-        ("bucket create b -h", "Make a bucket"),
-        ("help bucket create", "Make a bucket"),
-        ("bucket help create", "Make a bucket"),
-        ("help repair scrub", "Check and mend what is stored"),
+        ("bucket create --help", "Create a bucket"),
+        ("bucket create b -h", "Create a bucket"),
+        ("help bucket create", "Create a bucket"),
+        ("bucket help create", "Create a bucket"),
+        ("help repair scrub", "Check and repair stored data"),
     ],
 )
 def test_help(line: str, first: str) -> None:

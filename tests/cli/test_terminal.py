@@ -148,10 +148,13 @@ def test_a_repair_is_followed_to_its_end(node: FakeNode, cli: Cli) -> None:
     assert follow(node, cli, "blocks", [old], [old, failed]) == (
         1,
         ["ID  Repair finished with 2 errors"],
-        "Error: The repair failed on 1 nodes\n",
+        "Error: The repair failed on 1 node\n",
     )
     code, rest, _ = follow(node, cli, "blocks", [old], [old, new], [old])
-    assert (code, rest) == (1, ["ID  Error: the node has lost the repair; was it restarted?"])
+    assert (code, rest) == (
+        1,
+        ["ID  Error: the node no longer knows this repair. Was it restarted?"],
+    )
 
 
 @pytest.mark.usefixtures("fast")
@@ -171,7 +174,7 @@ def test_a_terminal_sees_how_it_goes(
     ]
     follow(node, cli, "blocks", *polls)
     start = f"Block repair worker on {node.id[:8]}: "
-    assert shown == [f"{start}50%, 3 to do", f"{start}1 errors", f"{start}at work"]
+    assert shown == [f"{start}50%, 3 queued", f"{start}1 error", f"{start}working"]
 
 
 @pytest.mark.usefixtures("interruptible")
@@ -187,7 +190,7 @@ def test_ctrl_c_leaves_the_repair_alone(node: FakeNode, cli: Cli) -> None:
     node.answers["LaunchRepairOperation"] = {"success": {node.id: None}, "error": {}}
     code, _, err = cli("repair", "--yes", "blocks", "-f")
     assert code == INTERRUPTED
-    assert err == "The repair goes on; `garage-lite worker list` shows it.\n"
+    assert err == "The repair continues in the background; see `garage-lite worker list`.\n"
 
 
 @pytest.mark.usefixtures("fast")

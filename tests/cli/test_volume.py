@@ -29,7 +29,7 @@ ROOT = {"MINIO_ROOT_USER": "admin", "MINIO_ROOT_PASSWORD": "password"}
         ("server {}/disk{{1...4}}", {}, "A node has one volume"),
         ("server --address :9000", {}, "need a volume"),
         ("server {}", {"GARAGE_LITE_VOLUME": "/data"}, "The volume is /data"),
-        ("-c other.toml server {}", {}, "other.toml already says where the data is"),
+        ("-c other.toml server {}", {}, "other.toml already sets the data location"),
         ("server {}", {"MINIO_ROOT_USER": "admin"}, "MINIO_ROOT_PASSWORD is missing"),
         ("server {}", {**ROOT, "MINIO_ROOT_PASSWORD": "short"}, "not a valid access key"),
         ("server {}", {**ROOT, "MINIO_ROOT_USER_FILE": "{}/absent"}, "can't read the secret file"),

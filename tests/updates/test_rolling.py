@@ -33,7 +33,7 @@ def test_a_cluster_is_updated_and_no_request_is_lost(tmp_path: Path) -> None:
         def update_each() -> None:
             for node in members:
                 said = node.update(str(update))
-                assert said.status == 0 and f"Version {NEW} runs" in said.text, said
+                assert said.status == 0 and f"Version {NEW} is running" in said.text, said
                 cluster.until(lambda: all(n.connections() == 2 for n in members))
 
         operations = under_load(cluster, list(cluster.nodes), update_each)

@@ -72,10 +72,14 @@ def test_a_running_node_is_updated_again_and_again(node: ProgramNode, release: P
     process = node.process
     assert process is not None
     said = node.update(str(release / "new.update"))
-    assert said.status == 0 and "Version 0.2.0 runs. 0.1.0 is kept as" in said.text, said
+    assert said.status == 0 and "Version 0.2.0 is running. Version 0.1.0 is kept as" in said.text, (
+        said
+    )
     assert node.running_version() == node.version() == NEW
     said = node.update(str(release / "newest.update"))
-    assert said.status == 0 and "Version 0.3.0 runs. 0.2.0 is kept as" in said.text, said
+    assert said.status == 0 and "Version 0.3.0 is running. Version 0.2.0 is kept as" in said.text, (
+        said
+    )
     assert node.running_version() == node.version() == NEWEST
     assert process.poll() is None, "a service manager would have seen it end"
     assert beside(node) == {".old", f".update-{NEWEST}"}
@@ -90,7 +94,7 @@ def test_the_old_version_comes_back_where_the_new_one_ends(
     node: ProgramNode, release: Path
 ) -> None:
     said = node.update(str(release / "broken.update"))
-    assert said.status == 1 and "version 0.2.0 does not run: it exited during startup" in said.text
+    assert said.status == 1 and "version 0.2.0 failed to run: it exited during startup" in said.text
     assert node.running_version() == node.version() == OLD
     node.stop()
 
@@ -120,7 +124,7 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
     """The power fails in the middle of each trial start."""
     node.stop()
     said = node.update(str(release / "hanging.update"))
-    assert said.status == 0 and "Its next start tries version 0.2.0" in said.text, said
+    assert said.status == 0 and "Version 0.2.0 will be tried at the next start" in said.text, said
     record = node.directory / "garage-lite.update"
     for tries in (1, 2):
         node.start()

@@ -192,7 +192,9 @@ def _check_outside(path: str, directories: Sequence[str]) -> None:
     for directory in directories:
         real = os.path.realpath(directory)
         if os.path.commonpath([real, os.path.realpath(path)]) == real:
-            raise CommandFailed(f"{path} is inside the node's directory {directory}. Name another.")
+            raise CommandFailed(
+                f"{path} is inside the node's directory {directory}. Choose another directory."
+            )
 
 
 def _lock_metadata(directory: str, stack: contextlib.AsyncExitStack) -> bool:

@@ -186,7 +186,7 @@ class Folder:
                 for record in group:
                     name = record["path"].rpartition("/")[2]
                     if not record.get("replaced") and stat_entry(directory, name) is not None:
-                        raise FileExistsError(errno.EEXIST, f"{record['path']} exists already")
+                        raise FileExistsError(errno.EEXIST, f"{record['path']} already exists")
                     os.rename(
                         _temporary_name(record),
                         name.encode(),
@@ -258,8 +258,8 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
             foreign = any(each.name not in (STATE_DIRECTORY, "lost+found") for each in found)
         if foreign or set(names) - {_OWNER}:
             raise CommandFailed(
-                f"{path} is not empty and is not the folder of an earlier export."
-                " Name a new or empty directory."
+                f"{path} is not empty and is not the folder of an earlier export. Choose a new or "
+                "empty directory."
             )
         return True
     try:
@@ -273,7 +273,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
         problem = f"holds an export of another bucket ({str(owner_id)[:16]})"
         if version != FORMAT:
             problem = "was written by a newer version of garage-lite"
-    raise CommandFailed(f"{path} {problem}. Name a new or empty directory.")
+    raise CommandFailed(f"{path} {problem}. Choose a new or empty directory.")
 
 
 def write_all(file: BinaryIO, data: bytes | bytearray | memoryview) -> None:

@@ -40,6 +40,7 @@ from garage_lite.core.store.objects.sse_c import (
     SseCipher,
     cipher_for,
 )
+from garage_lite.core.text.plurals import format_count
 
 T = TypeVar("T")
 
@@ -91,7 +92,9 @@ class OfflineSource:
                 " date or deleted."
             )
         if len(self._gaps) > _SHOWN_MAX:
-            bucket.damage.append(f"{len(self._gaps) - _SHOWN_MAX} more key ranges are damaged.")
+            bucket.damage.append(
+                f"{format_count(len(self._gaps) - _SHOWN_MAX, 'more damaged key range')} not shown."
+            )
         row = rowkeys.catalog_row(Table.BUCKET, bucket.id)
         if bucket.settings is None:
             bucket.damage.append("The bucket's settings cannot be read.")

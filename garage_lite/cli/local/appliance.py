@@ -46,9 +46,9 @@ def setup_code(context: Context) -> None:
     if code is None:
         claimed = os.path.exists(f"{directory}/{ACCOUNT_NAME}")
         raise CommandFailed(
-            "The console has a password already. Did you forget it? Run: garage-lite reset-admin"
+            "The console already has a password. If you forgot it, run: garage-lite reset-admin"
             if claimed
-            else f"There is no setup code in {directory}: it is made when the node first starts."
+            else f"There is no setup code in {directory}: it is created when the node first starts."
         )
     print(code.decode("ascii", "replace").strip())
 

@@ -28,6 +28,7 @@ from garage_lite.config import embedded_directory, find_config_file
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.net.rpc.transport import Unreachable
+from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
@@ -93,14 +94,10 @@ def _optional_path(path: str | None) -> str | None:
     return None if path is None else _absolute(path)
 
 
-def _counted(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"
-
-
 def _contents(generation: Generation) -> str:
     summary = generation.summary
     return (
-        f"{_counted(summary.objects, 'object')} in {_counted(summary.buckets, 'bucket')}"
+        f"{format_count(summary.objects, 'object')} in {format_count(summary.buckets, 'bucket')}"
         f" ({format_size(summary.object_bytes)}), as of {format_time(format_date(summary.made_ms))}"
     )
 
@@ -225,7 +222,7 @@ def restore_backup(context: Context) -> int:
 async def schedule(context: Context, api: Api) -> None:
     values = context.values
     if values["off"] == (values["dir"] is not None) or (values["off"] and values["every"]):
-        raise CommandFailed("Name the folder to back up into, or pass only --off.")
+        raise CommandFailed("Specify the backup folder, or pass only --off.")
     if values["off"]:
         await api.call("SetBackupSchedule", {"remove": True}, named=False)
         print("Scheduled backups are off. The folder keeps its last backup.")
@@ -239,7 +236,7 @@ async def schedule(context: Context, api: Api) -> None:
     request = {"folder": folder, "intervalSeconds": interval_s, "force": values["force"]}
     await api.call("SetBackupSchedule", request, named=False)
     print(printable(f"The node backs itself up into {folder} every {_interval(interval_s)}."))
-    print("`garage-lite backup status` shows how it goes.")
+    print("`garage-lite backup status` shows the progress.")
 
 
 def _interval(seconds: int) -> str:
@@ -279,7 +276,7 @@ def _print_status(found: dict[str, Any]) -> int:
             f"every {_interval(planned['intervalSeconds'])} into {planned['folder']}",
         )
     if good is not None:
-        totals = f"{_counted(good['objects'], 'object')}, {format_size(good['bytes'])}"
+        totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
         rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {good['folder']} ({totals})")
     if found["isRunning"]:
         progress = found["progress"]

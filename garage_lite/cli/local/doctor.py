@@ -46,6 +46,7 @@ from garage_lite.core.store.keyring.key_file import load_cluster_keys
 from garage_lite.core.store.keyring.records import stored_records
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.text.plurals import format_count
 from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
 from garage_lite.system import SystemClock, SystemEntropy
 
@@ -133,10 +134,10 @@ def _check_key(
     except StorageFailed:  # `_ownership` reports it
         is_single = False
     if is_single and (key is None or key.node != owner):
-        text = "the key of this metadata is not here; a single node takes it over under a new id"
+        text = "the node key for this metadata is missing; a single node continues under a new id"
         findings.note("node key", path, text)
     elif key is None:
-        text = "it is missing: put it back from a backup, or this is a new node"
+        text = "it is missing: restore it from a backup, or this node gets a new identity"
         findings.damage("node key", path, text)
     elif owner and owner != key.node:
         findings.damage("node key", path, foreign_metadata(directory, owner, key.node).message)
@@ -153,7 +154,7 @@ def _check_cluster_keys(
     if problem:
         findings.damage(_CLUSTER_KEY, paths[0], problem)
     elif paths[0] != default and files.exists(paths[0]) and files.file_mode(paths[0]) & 0o077:
-        findings.damage("secret", paths[0], "others may read it: chmod 600")
+        findings.damage("secret", paths[0], "other users can read it: chmod 600")
     try:
         missing = [each.id for each in stored_records(found) if each.used and each.id not in keys]
     except StorageFailed:  # `check_rows` reports it
@@ -175,7 +176,9 @@ def _check_modes(offline_node: OfflineNode, findings: Findings) -> None:
         if not name.endswith("/") and name != PUBLIC_NAME and name != "lock":
             mode = offline_node.files.file_mode(path)
             if mode & 0o077:
-                findings.damage("secret", path, f"others may read it (mode {mode:o}): chmod 600")
+                findings.damage(
+                    "secret", path, f"other users can read it (mode {mode:o}): chmod 600"
+                )
 
 
 def _check_contents(
@@ -188,13 +191,13 @@ def _check_contents(
 
     def report_progress(count: int) -> None:
         if count % 100 == 0:
-            offline_node.progress(f"Looking at block files: {count}")
+            offline_node.progress(f"Checking block files: {count}")
 
     needed = partial(_is_needed, found)
     to_resync = blocks.walk(needed, offline_node.verify, report_progress)
     packs = PackCheck(found, offline_node.data_dirs, needed, findings)
     to_resync += packs.walk(
-        offline_node.verify, lambda count: offline_node.progress(f"Looking at packs: {count}")
+        offline_node.verify, lambda count: offline_node.progress(f"Checking packs: {count}")
     )
     if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
         findings.damage("log", found.directory, "there are block files, but all rows are missing")
@@ -242,15 +245,19 @@ def _repair_contents(
     try:
         done = blocks.quarantine()
     except OSError as error:
-        raise StorageFailed(f"a corrupt block could not be set aside: {error}") from error
+        raise StorageFailed(f"a corrupt block could not be quarantined: {error}") from error
     queued = [
         block for block in dict.fromkeys([*checked.wanted, *to_resync]) if not _queued(found, block)
     ][: _REPAIR_ROWS_MAX // 2]
     rows = [row for block in queued for row in resync_rows(block, now_us)]
     if queued:
-        done.append(f"{len(queued)} blocks were queued to be fetched, checked or removed")
+        done.append(
+            f"{format_count(len(queued), 'block')} queued to be fetched, checked or removed"
+        )
     if checked.counters:
-        done.append(f"the counters of {len(checked.counters)} buckets were put right")
+        done.append(
+            f"the counters of {format_count(len(checked.counters), 'bucket')} were corrected"
+        )
     written = repair(found, [*rows, *checked.counters], packs.repair_rows())
     return [*done, *packs.describe_repair(), *written]
 
@@ -336,10 +343,12 @@ def doctor(context: Context) -> int:
         offline_node = _offline_node(context, line)
         report = context.values["report"]
         if report is not None and Path(report).exists():
-            raise CommandFailed(f"{report} is there already: name a new file for the report")
+            raise CommandFailed(f"{report} already exists: choose a new file for the report")
         os.nice(_NICENESS)
         if not Path(offline_node.metadata_dir).is_dir():
-            raise CommandFailed(f"{offline_node.metadata_dir} is not there: no node has run on it")
+            raise CommandFailed(
+                f"{offline_node.metadata_dir} does not exist: no node has run on it"
+            )
         with locked(offline_node.metadata_dir, to_write=context.values["repair"]):
             result = examine_node(offline_node, context.values["repair"])
         line.clear()
@@ -361,7 +370,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
         several = len(data_dirs) > 1
         directories = [DataDirectory(path, 1 if several else None) for path in data_dirs]
     elif metadata_dir is not None or data_dirs:
-        raise CommandFailed("--metadata-dir and --data-dir go together")
+        raise CommandFailed("--metadata-dir and --data-dir must be given together")
     else:
         config = context.config
         metadata_dir, directories = config.metadata_dir, list(config.data_dir)
@@ -392,13 +401,15 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     for done in result.repairs:
         print(f"done: {done}")
     rows = sum(result.facts["rows"].values())
-    looked = f"{rows} rows and {result.facts['blockFiles']} block files"
+    looked = (
+        f"{format_count(rows, 'row')} and {format_count(result.facts['blockFiles'], 'block file')}"
+    )
     if findings.sound and result.warnings:
         print(f"Sound: {looked}, but the last writes may be missing.")
     elif findings.sound:
         print(f"Sound: {looked}.")
     else:
-        print(f"Looked at {looked}. {_advice(result, repaired)}")
+        print(f"Checked {looked}. {_advice(result, repaired)}")
     if not verified and result.facts["blockFiles"]:
         print("The contents of the block files were not checked. Add --blocks to check them.")
 
@@ -419,7 +430,7 @@ def _advice(result: DoctorResult, repaired: bool) -> str:
     if damaged <= _MANUAL_CHECKS:
         return " ".join(sentences)
     if not repaired:
-        sentences.append("--repair keeps what can be read and sets the rest aside.")
+        sentences.append("--repair keeps everything readable and quarantines the rest.")
     elif result.has_other_copies:
         sentences.append("Once started, the node fetches the rest from the other nodes.")
     if not result.has_other_copies and damaged - _MANUAL_CHECKS - _LOSSLESS_CHECKS:

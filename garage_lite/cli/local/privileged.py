@@ -26,7 +26,9 @@ def caretaker(context: Context) -> None:
     """Serve the socket inherited from systemd until it has been idle for a while."""
     logs.set_up(context.environ)
     if len(systemd_notifier().inherited_sockets) != 1:
-        raise CommandFailed("The caretaker is started by systemd: see garage-lite-caretaker.socket")
+        raise CommandFailed(
+            "The privileged helper must be started by systemd: see garage-lite-caretaker.socket"
+        )
     name = str(context.values["user"] or "garage-lite")
     try:
         node = pwd.getpwnam(name)

@@ -34,7 +34,9 @@ async def create(context: Context, api: Api) -> None:
     )
     print(f"The recovery kit is in {path}. These words open it:")
     print(f"\n    {made['phrase']}\n")
-    print("Write them down; they are kept nowhere. Keep them and the file in different places.")
+    print(
+        "Write them down; they are not stored anywhere. Keep them and the file in different places."
+    )
     print(f"\n{made.get('scope', 'The kit is not a backup of your files.')}")
     if made.get("clusterKeyIds"):
         print("It also holds the cluster key, without which encrypted objects cannot be read.")

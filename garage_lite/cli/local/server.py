@@ -112,8 +112,8 @@ def _print_instructions(config: Config, name: str) -> None:
         port = bound.port if isinstance(bound, TcpAddress) else 3901
         name += f"@127.0.0.1:{port}"
         lines += [
-            "rpc_public_addr is not set, so the address at which others reach this node is not"
-            f" known: put it in the place of 127.0.0.1:{port} below.",
+            "rpc_public_addr is not set, so this node's public address is unknown. Replace "
+            f"127.0.0.1:{port} below with that address.",
         ]
     config_option = "" if config.source is None else f"-c {config.source} "
     lines += [
@@ -123,9 +123,10 @@ def _print_instructions(config: Config, name: str) -> None:
         "or here:",
         f"    garage-lite {config_option}-h <id>@<host>:<port> node connect {name}",
         "",
-        "or name this node in the other's configuration:",
+        "or add this node to the other node's configuration:",
         f'    bootstrap_peers = [ "{name}" ]',
         "",
-        "Whoever knows the rpc_secret and a node's id can control the cluster: keep both private.",
+        "Anyone who knows the rpc_secret and a node's id can control the cluster: keep both "
+        "private.",
     ]
     print("\n".join(lines), file=sys.stderr)

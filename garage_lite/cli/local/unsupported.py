@@ -9,9 +9,9 @@ def convert_db(context: Context) -> None:
     """Always raise CommandFailed: there is only one metadata engine, so there is nothing to
     convert."""
     raise CommandFailed(
-        "There is nothing to convert: Garage Lite has one metadata store of its own and reads"
-        " neither LMDB nor SQLite. To move data from Garage, run both and copy by S3, for example"
-        " with `rclone sync`."
+        "There is nothing to convert: Garage Lite has its own metadata store and reads neither "
+        "LMDB nor SQLite. To move data from Garage, run both and copy the objects over S3, for "
+        "example with `rclone sync`."
     )
 
 
@@ -21,6 +21,6 @@ def offline_repair(context: Context) -> None:
     if not context.values["yes"]:
         raise CommandFailed("Please add the --yes flag to launch repair operation")
     print(
-        "Nothing to do: counters are written in one record with what they count, so they do not"
-        " drift."
+        "Nothing to do: counters are updated atomically with the objects that they count, so they "
+        "do not drift."
     )

@@ -45,14 +45,20 @@ def update(context: Context) -> None:
         record = installation.record()
         if record is not None and record.stage is UpdateStage.WORKS:
             installation.promote(record.version)
-            print(f"Version {record.version} runs already; now {program} is that version, too.")
+            print(
+                f"Version {record.version} is already running, and {program} has now been updated "
+                "to it."
+            )
             return
         version = _download(context, installation, node)
         installation.create_record(
             UpdateRecord(version, by_command=node is not None and node.user != os.geteuid())
         )
         if node is None:
-            print(f"No node runs from {program} now. Its next start tries version {version}.")
+            print(
+                f"No node is running from {program}. Version {version} will be tried at the next "
+                "start."
+            )
             return
         if os.geteuid() == 0:
             os.chown(installation.record_path, node.user, -1)
@@ -68,7 +74,7 @@ def update(context: Context) -> None:
         raise CommandFailed(
             f"{error.filename or installation.directory}: {error.strerror}"
         ) from error
-    print(f"Version {version} runs. {__version__} is kept as {installation.old}.")
+    print(f"Version {version} is running. Version {__version__} is kept as {installation.old}.")
 
 
 def _download(context: Context, installation: Installation, node: NodeProcess | None) -> str:
@@ -85,7 +91,7 @@ def _download(context: Context, installation: Installation, node: NodeProcess | 
             downgrade=context.values["downgrade"],
             no_way_back=context.values["no_way_back"],
         )
-        print(f"Version {version} of {head.manifest.date}: the signature is good.", flush=True)
+        print(f"Version {version} of {head.manifest.date}: the signature is valid.", flush=True)
         download = installation.start_download(
             product, version, in_use="" if node is None else node.file
         )
@@ -108,11 +114,11 @@ def _await_outcome(installation: Installation, version: str) -> None:
             return
         if record.stage is UpdateStage.FAILED:
             raise CommandFailed(
-                f"version {version} does not run: {record.why}. {__version__} runs again;"
-                " the node's log says more"
+                f"version {version} failed to run: {record.why}. Rolled back to {__version__}; "
+                "see the node's log for details"
             )
         if record.stage is UpdateStage.WORKS and record.by_command:
             installation.promote(version)
             return
         pause(_POLL_SECONDS)
-    raise CommandFailed(f"version {version} has not said how it does; look at the node's log")
+    raise CommandFailed(f"version {version} has not reported its status; see the node's log")

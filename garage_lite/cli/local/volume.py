@@ -72,7 +72,7 @@ def _configuration(context: Context) -> Config:
             )
     elif context.values["volume"]:
         raise CommandFailed(
-            f"{path} already says where the data is. Leave out either that file or {directory}."
+            f"{path} already sets the data location. Leave out either that file or {directory}."
         )
     config = load(path, context.flags)
     if config.rpc_secret is None and config.replication_factor in (None, 1):

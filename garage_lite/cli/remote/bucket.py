@@ -257,13 +257,13 @@ async def delete(context: Context, api: Api) -> None:
     bucket = await _find(api, name)
     if any(alias != name for alias in bucket["globalAliases"]):
         raise CommandFailed(
-            f"Bucket {name} still has other global aliases."
-            " Use `bucket unalias` to delete them one by one."
+            f"Bucket {name} still has other global aliases. Use `garage-lite bucket unalias` to "
+            "delete them one by one."
         )
     if any(key["bucketLocalAliases"] for key in bucket["keys"]):
         raise CommandFailed(
-            f"Bucket {name} still has other local aliases."
-            " Use `bucket unalias` to delete them one by one."
+            f"Bucket {name} still has other local aliases. Use `garage-lite bucket unalias` to "
+            "delete them one by one."
         )
     if not context.values["yes"]:
         print(f"About to delete bucket {bucket['id']}.")
@@ -327,8 +327,9 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
     presets = bucket.get("presetKeys", [])
     if any(preset["accessKeyId"] == key["accessKeyId"] for preset in presets):
         print(
-            "Note: this key also has a preset on the bucket. Permissions add to the preset, and"
-            " `bucket deny` does not revoke it. Use `garage-lite bucket remove-preset` for that.",
+            "Note: this key also has a preset on the bucket. Permissions add to the preset, and "
+            "`garage-lite bucket deny` does not revoke it. Use `garage-lite bucket remove-preset` "
+            "for that.",
             file=sys.stderr,
         )
 
@@ -374,7 +375,7 @@ def _limit(text: str, kind: str) -> int | None:
         if kind == "size":
             return parse_size(text)
         if not (text.isascii() and text.isdigit()):
-            raise ValueError(f"{text!r} is no whole number")
+            raise ValueError(f"{text!r} is not a whole number")
         return int(text)
     except ValueError as error:
         prefix = "Invalid size specified" if kind == "size" else "Invalid number"
@@ -386,7 +387,7 @@ async def encryption(context: Context, api: Api) -> None:
     if values["enable"] and values["disable"]:
         raise CommandFailed("--enable and --disable cannot be combined")
     if (values["bucket"] is not None) == bool(values["new_buckets"]):
-        raise CommandFailed("name either a bucket or --new-buckets")
+        raise CommandFailed("specify either a bucket or --new-buckets")
     changes = values["enable"] or values["disable"]
     wanted = {"enabled": bool(values["enable"])}
     if values["new_buckets"]:

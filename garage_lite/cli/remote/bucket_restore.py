@@ -13,6 +13,7 @@ from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, format_time_utc, print_table
 from garage_lite.cli.shell.terminal import print_warning, printable
 from garage_lite.cli.shell.times import parse_time
+from garage_lite.core.text.plurals import format_count
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
 
@@ -79,7 +80,10 @@ async def _follow(api: Api, name: str, job: Job) -> Job:
     try:
         while job["state"] == "running":
             changes = job["restored"]["objects"] + job["deleted"]["objects"]
-            line.show(f"{job['examined']} keys examined, {changes} changes, {job['failed']} failed")
+            line.show(
+                f"{format_count(job['examined'], 'key')} examined, "
+                f"{format_count(changes, 'change')}, {job['failed']} failed"
+            )
             await asyncio.sleep(pause)
             pause = min(2 * pause, _POLL_SECONDS_MAX)
             job = await _refresh(api, job)
@@ -135,4 +139,4 @@ def _check_outcome(job: Job) -> None:
         reason = job["error"] or "It was canceled."
         raise CommandFailed(f"The job stopped before it had examined every key. {reason}")
     if job["failed"] and not job["preview"]:
-        raise CommandFailed(f"{job['failed']} object(s) could not be restored.")
+        raise CommandFailed(f"{format_count(job['failed'], 'object')} could not be restored.")

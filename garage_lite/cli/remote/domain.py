@@ -83,7 +83,7 @@ async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
     """Wait until each certificate has been tried once, unless --no-wait, and print the status."""
     waiting = {each["name"] for each in found["certificates"] if each["isBusy"]}
     if waiting and not context.values["no_wait"]:
-        print("Waiting for the certificate authority. The node goes on if you press Ctrl-C.")
+        print("Waiting for the certificate authority. The node continues if you press Ctrl-C.")
         sys.stdout.flush()
         while waiting:
             await asyncio.sleep(_POLL_SECONDS)

@@ -43,9 +43,9 @@ async def troubles(context: Context, api: Api) -> int:
         safety = found["safety"]
         fails = "fails" if health["status"] == "unavailable" else "can fail"
         print(
-            f"Living copies: at least {safety['leastCopies']} of {safety['copies']}. Reading"
-            f" {'works' if safety['readable'] else fails}, writing"
-            f" {'works' if safety['writable'] else fails}.\n"
+            f"Living copies: at least {safety['leastCopies']} of {safety['copies']}. Reading "
+            f"{'works' if safety['readable'] else fails}, writing "
+            f"{'works' if safety['writable'] else fails}.\n"
         )
     paragraphs = [
         "\n".join([_sentence({**each, "turn": "begun"}), *map(_advice, each["actions"])])

@@ -97,9 +97,9 @@ async def import_key(context: Context, api: Api) -> None:
     values = context.values
     if not values["yes"]:
         raise CommandFailed(
-            "This command imports a key that was made by Garage, MinIO or another S3 server."
-            " If you want to create a new key, use `garage-lite key create` instead. Add the --yes"
-            " flag if you really want to import a key."
+            "This command imports a key that was created by Garage, MinIO or another S3 server. "
+            "If you want to create a new key, use `garage-lite key create` instead. Add the --yes "
+            "flag if you really want to import a key."
         )
     key = {"accessKeyId": values["key_id"], "secretAccessKey": values["secret_key"]}
     imported = await api.call("ImportKey", {**key, "name": values["n"] or "Imported key"})

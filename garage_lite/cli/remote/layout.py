@@ -48,12 +48,16 @@ async def show(context: Context, api: Api) -> None:
     print()
     for line in preview["message"]:
         print(printable(line))
-    print(
-        "To enact the staged role changes, type:\n\n"
-        # Scripts written for Garage look for exactly this line.
-        f"    garage layout apply --version {new['version']}\n\n"
-        "(Type `garage-lite` in place of `garage`.)\n"
-        "You can also revert all proposed changes with: garage-lite layout revert"
+    print(f"To enact the staged role changes, type:\n\n{_apply_hint(new['version'])}")
+    print("You can also revert all proposed changes with: garage-lite layout revert")
+
+
+def _apply_hint(version: int) -> str:
+    if sys.stdout.isatty():
+        return f"    garage-lite layout apply --version {version}\n"
+    # Scripts written for Garage look for exactly this line.
+    return (
+        f"    garage layout apply --version {version}\n\n(Type `garage-lite` in place of `garage`.)"
     )
 
 
@@ -109,7 +113,9 @@ def _size(text: str | None) -> int | None:
     except ValueError as error:
         raise CommandFailed(f"-c: {error}") from error
     if size == 0:
-        raise CommandFailed("-c: a capacity of 0; use -g for a node that stores nothing")
+        raise CommandFailed(
+            "-c: the capacity must not be 0; use -g for a gateway, which stores no data"
+        )
     return size
 
 
@@ -177,7 +183,7 @@ async def history(context: Context, api: Api) -> None:
             " become empty."
         )
         if behind := [node for node in status["nodes"] if node.get("catchingUp")]:
-            print(f"\nThese nodes are still getting their copies: {_ids(behind)}")
+            print(f"\nThese nodes are still receiving their copies: {_ids(behind)}")
         print_drained(status)
         return
     _print_trackers(found, {node["id"] for node in status["nodes"] if node["isUp"]})
@@ -212,21 +218,22 @@ def _advice(status: dict[str, Any], version: int) -> str:
         return _giving_up(blocking)
     command = f"garage-lite layout skip-dead-nodes --version {version}"
     lines = [
-        f"The change waits for nodes that are down: {_ids(blocking)}",
-        "Switch them on again, and it continues by itself.",
+        f"The change is waiting for nodes that are down: {_ids(blocking)}",
+        "Switch them on again, and it will continue automatically.",
     ]
     if "ack" in reasons:
-        lines.append(f"If they are gone for good, go on without them: `{command}`")
+        lines.append(f"If they are permanently gone, continue without them: `{command}`")
     elif "data" in reasons:
         lines += [
-            "They may have the only copy of some writes. If they are gone for good, give those up:",
+            "They may have the only copy of some writes. If they are permanently gone, accept "
+            "that loss:",
             f"`{command} --allow-missing-data`",
         ]
     if with_role := [node for node in blocking if node.get("role")]:
         lines += [
             f"These still have a role in version #{version}: {_ids(with_role)}",
-            "The change can't end until they are back, or you remove or replace them in a new"
-            " layout version.",
+            "The change can't finish until they are back, or you remove or replace them in a new "
+            "layout version.",
         ]
     return "\n".join(lines)
 
@@ -261,8 +268,8 @@ def print_drained(status: dict[str, Any]) -> None:
     """Print which of the nodes removed from the layout can be turned off and which still hold
     blocks."""
     for drained, heading in (
-        (False, "These nodes have no role any more and still hold blocks that others should have"),
-        (True, "These nodes have given everything away and can be turned off"),
+        (False, "These nodes no longer have a role, but still hold blocks to transfer"),
+        (True, "These nodes have transferred all their data and can be turned off"),
     ):
         named = [short_id(node["id"]) for node in status["nodes"] if node.get("drained") is drained]
         if named:

@@ -16,6 +16,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 
 POLL_SECONDS: Final = 1.0
@@ -69,7 +70,10 @@ async def follow(
             await asyncio.sleep(POLL_SECONDS)
     except asyncio.CancelledError:
         line.clear()
-        print("The repair goes on; `garage-lite worker list` shows it.", file=sys.stderr)
+        print(
+            "The repair continues in the background; see `garage-lite worker list`.",
+            file=sys.stderr,
+        )
         raise
     finally:
         line.clear()
@@ -98,10 +102,10 @@ def _progress_text(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
     for node, worker in running:
         parts = [worker["progress"]] if worker["progress"] is not None else []
         if worker["queueLength"] is not None:
-            parts.append(f"{worker['queueLength']} to do")
+            parts.append(f"{worker['queueLength']} queued")
         if worker["errors"]:
-            parts.append(f"{worker['errors']} errors")
-        nodes.append(f"on {node[:8]}: {', '.join(parts) or 'at work'}")
+            parts.append(f"{format_count(worker['errors'], 'error')}")
+        nodes.append(f"on {node[:8]}: {', '.join(parts) or 'working'}")
     return f"{running[0][1]['name']} {'; '.join(nodes)}" if running else ""
 
 
@@ -113,17 +117,24 @@ def _print_results(
     for node, worker in found.items():
         if worker is None:
             failed += 1
-            rows.append((short_id(node), "Error: the node has lost the repair; was it restarted?"))
+            rows.append(
+                (short_id(node), "Error: the node no longer knows this repair. Was it restarted?")
+            )
             continue
         errors = worker["errors"] - before[node].get(worker["id"], {"errors": 0})["errors"]
         failed += bool(errors)
-        outcome = f"Repair finished with {errors} errors" if errors else "Repair finished"
+        outcome = (
+            f"Repair finished with {format_count(errors, 'error')}" if errors else "Repair finished"
+        )
         if (worker.get("progress") or "").startswith("incomplete"):
-            outcome = f"Repair stopped early after {errors} errors. Fix the cause and run it again"
+            outcome = (
+                f"Repair stopped early after {format_count(errors, 'error')}. Fix the cause and "
+                "run it again"
+            )
         rows.append((short_id(node), outcome))
     print_table(rows)
     if failed:
-        raise CommandFailed(f"The repair failed on {failed} nodes")
+        raise CommandFailed(f"The repair failed on {format_count(failed, 'node')}")
 
 
 _C1 = re.compile("[\x7f-\x9f]")
@@ -171,7 +182,7 @@ async def worker_list(context: Context, api: Api) -> None:
 async def worker_info(context: Context, api: Api) -> None:
     text = context.values["tid"]
     if not (text.isascii() and text.isdigit()):
-        raise CommandFailed(f"a task id is a number, not {text!r}")
+        raise CommandFailed(f"a task id must be a number, not {text!r}")
     worker = await api.on_node("GetWorkerInfo", {"id": int(text)}, node=context.values["node"])
     state = _state(worker["state"])
     if isinstance(worker["state"], dict):
@@ -252,7 +263,7 @@ def _print_failures(responses: dict[str, Any]) -> None:
 
 def _check_all(responses: dict[str, Any]) -> None:
     if responses["error"]:
-        raise CommandFailed(f"{len(responses['error'])} nodes returned an error")
+        raise CommandFailed(f"{format_count(len(responses['error']), 'node')} returned an error")
 
 
 async def repair(context: Context, api: Api) -> None:
@@ -318,7 +329,7 @@ async def json_api(context: Context, api: Api) -> None:
     try:
         parameters = {} if text is None else json.loads(text)
     except ValueError as error:
-        raise CommandFailed(f"the parameters are no JSON: {error}") from error
+        raise CommandFailed(f"the parameters are not valid JSON: {error}") from error
     response = await api.call(context.values["endpoint"], parameters, named=False, verbatim=True)
     text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

@@ -34,7 +34,7 @@ async def invite(context: Context, api: Api) -> None:
     print("On the new node, before it is started for the first time, run:")
     print(f"\n    garage-lite node join {invitation['joinString']}\n")
     print(f"It will look for this node at {', '.join(invitation['addresses'])}.")
-    print("Whoever has this line can join, once: send it by a way that you trust. To take it back:")
+    print("Anyone who has this line can use it to join once, so send it securely. To revoke it:")
     print(f"\n    garage-lite node revoke {invitation['id']}")
 
 
@@ -48,7 +48,7 @@ def _seconds(text: str) -> int:
 async def invitations(context: Context, api: Api) -> None:
     found = await api.call("ListClusterInvitations")
     if not found:
-        print("No invitation of this node is open.")
+        print("This node has no open invitations.")
         return
     rows: list[Row] = [("ID", "Expires", "Used by")]
     rows += [
@@ -63,8 +63,8 @@ async def revoke(context: Context, api: Api) -> None:
     print("Success.")
     if revoked["joinedBy"] is not None:
         print(
-            f"The node {revoked['joinedBy']} has joined by it and stays."
-            " To shut it out: garage-lite node remove."
+            f"Node {revoked['joinedBy']} has already joined with it and remains a member. To "
+            "remove it, use `garage-lite node remove`."
         )
 
 
@@ -76,8 +76,8 @@ async def admit(context: Context, api: Api) -> None:
 async def remove(context: Context, api: Api) -> None:
     if not context.values["yes"]:
         raise CommandFailed(
-            "The node will be shut out of the cluster, whatever data it holds. If it is only"
-            " offline, switch it on again instead. Add --yes to really do it."
+            "The node will be removed from the cluster, even if it still holds data. If it is "
+            "only offline, switch it on again instead. Add --yes to confirm."
         )
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:
@@ -85,10 +85,9 @@ async def remove(context: Context, api: Api) -> None:
         node = match_node([each["id"] for each in status["nodes"]], node)
     await api.call("RemoveClusterNode", {"id": node})
     print(
-        f"Success. To let it in again: garage-lite node admit {node}\n"
-        "The node still knows the rpc_secret. Unless the cluster has"
-        ' rpc_admission = "explicit", change it on the other nodes: with a new key it could'
-        " come back."
+        f"Success. To admit it again: garage-lite node admit {node}\n"
+        'The node still knows the rpc_secret. Unless the cluster has rpc_admission = "explicit", '
+        "change the secret on the other nodes, or the node could rejoin with a new key."
     )
 
 

@@ -55,15 +55,16 @@ async def status(context: Context, api: Api) -> None:
         print_table([head, *(_failed(node, staged) for node in down)])
         if any(node.get("layoutWaitsFor") not in (None, "givingUp") for node in down):
             print(
-                "\nA layout change waits for nodes that are down. Switch them on again.\n"
-                "If they are gone for good, `garage-lite layout history` shows how to go on."
+                "\n"
+                "A layout change is waiting for nodes that are down. Switch them on again.\n"
+                "If they are permanently gone, `garage-lite layout history` shows how to continue."
             )
     for line in _warnings(cluster["nodes"]):
         print_warning(line)
     for node in up:
         # on stderr: common in new clusters, where scripts count the lines with ids
         if node.get("catchingUp"):
-            print(f"Node {short_id(node['id'])} is still getting its copies.", file=sys.stderr)
+            print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
     _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):

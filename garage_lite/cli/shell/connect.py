@@ -37,8 +37,8 @@ def find_peer(context: Context) -> Peer:
         raise CommandFailed(f"can't read {config.metadata_dir}/{PUBLIC_NAME}: {error}") from error
     if node is None:
         raise CommandFailed(
-            f"{config.metadata_dir} holds no node key yet: it is made when the node first starts."
-            " Is the node running, with this configuration?"
+            f"{config.metadata_dir} holds no node key yet: it is created when the node first "
+            "starts. Is the node running, with this configuration?"
         )
     return Peer(node, rpc_address(config))
 

@@ -12,7 +12,7 @@ def overview(path: tuple[str, ...], commands: Commands, global_options: Sequence
     """Return the help text that lists and describes the commands under a prefix."""
     shown = [c for p, c in commands.items() if p[: len(path)] == path and not c.hidden]
     rows = [("  " + " ".join(c.path) + _arguments(c), c.about) for c in shown]
-    lines = [] if path else [f"{PROGRAM}: an S3 object store of your own, compatible with Garage"]
+    lines = [] if path else [f"{PROGRAM}: a self-hosted S3 object store, compatible with Garage"]
     lines += [f"Usage: {PROGRAM} [OPTIONS] {' '.join((*path, '<COMMAND>'))}", "", "Commands:"]
     for name, about in rows:
         lines += [f"{name:<40}{about}"] if len(name) < 39 else [name, f"{'':<40}{about}"]
@@ -59,7 +59,7 @@ def _option_lines(options: Sequence[Option], short: bool = True) -> list[str]:
 
 
 _TOP_LEVEL_HELP: Final = (
-    f"  {'--help':<36}Print this (-h is --rpc-host, as in Garage)",
+    f"  {'--help':<36}Print this help (-h is --rpc-host, as in Garage)",
     f"  {'-V, --version':<36}Print the version",
 )
-_COMMAND_HELP: Final = (f"  {'-h, --help':<36}Print this",)
+_COMMAND_HELP: Final = (f"  {'-h, --help':<36}Print this help",)

@@ -72,7 +72,7 @@ def test_a_bucket_arrives_with_its_settings_keys_and_names(nodes, monkeypatch):
 
         report = node.cli("import", source.endpoint, "--garage-admin", admin)
 
-        assert "2 object(s) copied" in report and "photos: The bucket is public" in report
+        assert "2 objects copied" in report and "photos: The bucket is public" in report
         assert "Not taken over" not in report and owner.secret_key not in report
         for name in settings:
             wanted, found = (getattr(s3, f"get_{name}")(Bucket="photos") for s3 in (theirs, ours))

@@ -15,6 +15,7 @@ from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal, printable
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 
 _POLL_SECONDS_MAX: Final = 0.5
@@ -83,7 +84,7 @@ async def status(context: Context, api: Api) -> None:
     _print_header(job)
     job = await _follow(api, job)
     if job["state"] == "canceled" and values["cancel"]:
-        print("\nThe import was canceled. What it has copied stays.")
+        print("\nThe import was canceled. The objects already copied are kept.")
     else:
         _check_outcome(job)
 
@@ -164,9 +165,9 @@ def _state(job: Job) -> str:
 
 def _progress(job: Job) -> str:
     counts = job["counts"]
-    parts = [f"{counts['done']} objects", format_size(counts["doneBytes"])]
+    parts = [f"{format_count(counts['done'], 'object')}", format_size(counts["doneBytes"])]
     if counts["total"] is not None:
-        parts[0] = f"{counts['done']} of {counts['total']} objects"
+        parts[0] = f"{counts['done']} of {format_count(counts['total'], 'object')}"
         parts[1] += f" of {format_size(counts['totalBytes'])}"
     if missed := counts["failed"] + counts["conflicts"]:
         parts.append(f"{missed} not copied")
@@ -201,7 +202,10 @@ def _print_report(job: Job) -> None:
     ]
     counts = job["counts"]
     if counts["gone"]:
-        notes.append(f"{counts['gone']} object(s) were deleted at the source during the import.")
+        notes.append(
+            f"{format_count(counts['gone'], 'object')} disappeared from the source during the "
+            "import."
+        )
     _print_section("NOTES", notes)
     missed = [f"{each['name']}: {each['error']}" for each in job["buckets"] if each["error"]]
     missed += [f"{each['bucket']}/{each['key']}: {each['message']}" for each in job["failures"]]
@@ -220,11 +224,16 @@ def _check_outcome(job: Job) -> None:
     """Raise CommandFailed if anything was not copied."""
     counts = job["counts"]
     if job["complete"]:
-        copied = f"{counts['copied']} object(s) copied ({format_size(counts['copiedBytes'])})"
+        copied = (
+            f"{format_count(counts['copied'], 'object')} copied "
+            f"({format_size(counts['copiedBytes'])})"
+        )
         print(f"\nThe import is complete: {copied}, {counts['unchanged']} unchanged.")
         return
     if job["state"] == "finished":
-        cause = f"{counts['failed'] + counts['conflicts']} object(s) were not copied."
+        cause = (
+            f"{format_count(counts['failed'] + counts['conflicts'], 'object')} could not be copied."
+        )
         if job["failures"]:
             first = job["failures"][0]
             cause += f" The first is {printable(first['bucket'] + '/' + first['key'])}:"

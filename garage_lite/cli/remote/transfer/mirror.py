@@ -14,6 +14,7 @@ from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
 from garage_lite.cli.shell.terminal import print_error, print_warning, printable
+from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size, parse_duration_ms
 
 POLL_SECONDS: Final = 0.25
@@ -39,7 +40,7 @@ async def _add(options: dict[str, Any], context: Context, api: Api) -> None:
         f"\nThe first run has started. Follow it with: garage-lite mirror status {mirror['name']}"
     )
     if mirror["url"].startswith("http:"):
-        print_warning("With http://, the objects travel unencrypted.")
+        print_warning("With http://, the objects are sent unencrypted.")
 
 
 def change(context: Context) -> None:
@@ -229,7 +230,7 @@ def _progress(progress: Status | None) -> str:
     if counts["total"] is None:
         return "counting the objects"
     parts = [
-        f"{counts['done']} of {counts['total']} objects",
+        f"{counts['done']} of {format_count(counts['total'], 'object')}",
         f"{format_size(counts['doneBytes'])} of {format_size(counts['totalBytes'])}",
     ]
     if progress["bytesPerSecond"] is not None:

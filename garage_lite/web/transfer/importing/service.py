@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, NodeStopping, NotAllowedHere, StorageFailed
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.plurals import format_count
 from garage_lite.web.transfer.engine.interfaces import TransferError
 from garage_lite.web.transfer.engine.report import Counts, Estimate, Report
 from garage_lite.web.transfer.engine.state import JobFiles
@@ -139,7 +140,9 @@ class Imports:
                 await self._files.save(record.id, record.pack())
                 await self._files.save(CREDENTIALS, {"id": record.id, "access": asdict(access)})
             self.records.insert(0, record)
-            log.info("Importing %d bucket(s) from %s", len(record.buckets), record.url)
+            log.info(
+                "Importing %s from %s", format_count(len(record.buckets), "bucket"), record.url
+            )
             self._launch(record, access, is_resumed=False)
             return record
 

@@ -189,7 +189,7 @@ async def test_everything_is_kept_despite_faults_and_a_second_run_copies_only_ch
     inject(cut_response(100_000), target="/blocks", times=2)
     inject(rewrite(flip_a_bit), target="a%20b")
     status, text = await move.cli("import", f"{move.proxy.url}/{move.name}/")
-    assert status == 0 and "7 object(s) copied" in text and "bucket allow" in text, text
+    assert status == 0 and "7 objects copied" in text and "bucket allow" in text, text
     assert all(rule.hits == rule.times for rule in move.proxy.rules)
     move.allow()
     move.assert_equal()
@@ -215,7 +215,7 @@ async def test_damaged_and_denied_objects_are_reported_and_a_later_run_copies_th
     move.proxy.inject(s3_error(403, "AccessDenied"), target="/denied", times=ALWAYS)
     move.proxy.inject(s3_error(404, "NoSuchKey"), target="/unfound", times=ALWAYS)
     status, text = await move.cli("import", move.proxy.url, "--bucket", move.name)
-    assert status == 1 and "4 object(s) were not copied" in text
+    assert status == 1 and "4 objects could not be copied" in text
     causes = {"damaged": "not match", "parts": "not match", "denied": "denies", "unfound": "lists"}
     assert all(re.search(f"/{key}: .*{cause}", text) for key, cause in causes.items()), text
     move.allow()
@@ -382,7 +382,7 @@ async def test_canceling_leaves_no_partial_object_and_no_credentials(move):
     await move.until(job, lambda job: job["counts"]["doneBytes"] > MIB and job["counts"]["total"])
     status, text = await move.cli("import", move.proxy.url, "--bucket", move.name, "--versions")
     assert status == 1 and "already importing" in text
-    assert "0 of 1 objects" in (await move.cli("import-status", "--list"))[1]
+    assert "0 of 1 object" in (await move.cli("import-status", "--list"))[1]
     assert (await move.cli("import-status", "--cancel"))[0] == 0
     status, text = await move.cli("import-status", job["id"][:8])
     assert status == 1 and "canceled" in text
