@@ -114,7 +114,7 @@ def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -
     if action in _VARIANTS:
         changed = [field for field in _VARIANTS[action] if fields.get(field) is not None]
         return changed[0] if len(changed) == 1 else None
-    if action == "RestoreBucket" and "bucketId" in fields:
+    if action == "RestoreBucket" and "to" in fields:
         return None if fields.get("confirm") else "preview"
     if action.endswith("/delete"):
         return next((name for name in ("file", "folder") if name in names), None)

@@ -120,6 +120,8 @@ async def test_only_names_are_taken_from_a_request(lone: Lone) -> None:
     move = {"items": [{"from": "a/x", "to": "b/x"}, {"from": "a/y", "to": "b/y"}]}
     found = details_of(lone.context, f"/api/objects/{await lone.bucket()}/move", move)
     assert found == {"file": ["a/x", "a/y"], "to": "b/", "bucket": "photos"}
+    for restore, variant in (({}, None), ({"to": "t"}, "preview"), ({"confirm": True}, None)):
+        assert details_of(lone.context, "RestoreBucket", restore).get("variant") == variant
     roles = {"roles": [{"id": lone.context.facts.node.hex()}, 7]}
     assert details_of(lone.context, "UpdateClusterLayout", roles) == {"node": ["attic"]}
 
