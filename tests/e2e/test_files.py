@@ -60,7 +60,7 @@ def test_a_search_right_after_an_upload_stands(
         (tmp_path / name).write_text(name)
     page.get_by_test_id("files").set_input_files([tmp_path / "apple", tmp_path / "pear"])
     expect(page.get_by_text("2 files uploaded")).to_be_visible()
-    page.get_by_role("searchbox").fill("a")
+    page.get_by_role("searchbox").fill("app")
     page.wait_for_timeout(1000)  # wait until the upload has triggered a redraw of the list
     expect(page.get_by_role("button", name="apple")).to_be_visible()
     expect(page.get_by_role("button", name="pear")).to_have_count(0)
@@ -95,7 +95,7 @@ def test_a_folder_comes_in_and_out(
     page.keyboard.press("Escape")
     page.get_by_role("navigation", name="Folder").get_by_role("link", name="trip").click()
     with page.expect_download() as download:
-        page.get_by_role("link", name="Download all").click()
+        page.get_by_role("button", name="Download all").click()
     assert download.value.suggested_filename == "trip.zip"
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("button", name="Delete").click()
@@ -276,7 +276,7 @@ def test_an_upload_says_what_it_waits_for(
     page.route("**/content?*", lambda route: route.fulfill(status=503, json=full))
     page.evaluate(_DROP, [["new.txt"]])
     expect(page.get_by_role("region", name="Uploads")).to_contain_text(
-        "disk full: /data. The upload goes on"
+        "disk full: /data. The upload will resume"
     )
     page.unroute_all()
     expect(page.get_by_text("1 file uploaded")).to_be_visible()

@@ -8,6 +8,7 @@ import zipfile
 
 import pytest
 
+from garage_lite.web.console.objects.zip_names import ZipNames
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 
@@ -106,7 +107,8 @@ def test_a_folder_as_one_archive(client: Client) -> None:
         assert found.testzip() is None
         contents = {name: found.read(name) for name in found.namelist()}
     assert contents == {
-        "trip/_/out": b"two",
+        "trip/": b"",
+        f"trip/{ZipNames('..').name_of('out', 3)}": b"two",
         "trip/day 1/é.txt": b"one" * 99_999,
         "trip/empty": b"",
     }

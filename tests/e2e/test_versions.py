@@ -6,6 +6,7 @@ import json
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 from playwright.sync_api import expect
@@ -62,6 +63,11 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
     press(page, "Restore")
     expect(page.get_by_text("1 file restored")).to_be_visible()
     assert content() == b"the final"
+    page.goto(f"{url}/files?at={quote(NAME[: NAME.rfind('/') + 1])}")
+    press(page, "Actions")
+    press(page, "Version history")
+    expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_count(2)
+    page.goto(f"{url}/deleted")
 
     s3.delete_object(Bucket="papers", Key=NAME)
     page.reload()

@@ -42,7 +42,17 @@ from garage_lite.web.console.handlers import (
     traffic,
     update,
 )
-from garage_lite.web.console.objects import browse, download, links, share, uploads, versions
+from garage_lite.web.console.objects import (
+    archive,
+    browse,
+    download,
+    links,
+    move,
+    share,
+    sorted_listing,
+    uploads,
+    versions,
+)
 from garage_lite.web.console.state.context import (
     HEADERS,
     MARKER_HEADER,
@@ -69,7 +79,7 @@ from garage_lite.web.console.wizard import (
 log = logging.getLogger(__name__)
 
 _SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
-_OBJECTS: Final = (browse, download, links, share, uploads, versions)
+_OBJECTS: Final = (archive, browse, download, links, move, share, sorted_listing, uploads, versions)
 MODULES: Final = (
     home,
     login,

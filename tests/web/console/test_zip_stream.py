@@ -5,9 +5,7 @@ from __future__ import annotations
 import io
 import zipfile
 
-import pytest
-
-from garage_lite.web.console.objects.zip_stream import ZipStream, safe_name
+from garage_lite.web.console.objects.zip_stream import ZipStream
 
 GIB = 1 << 30
 WHEN_MS = 1_766_000_000_000
@@ -22,7 +20,7 @@ def archive(files: list[tuple[str, bytes, int]]) -> bytes:
         for at in range(0, len(content), 1000):
             out += stream.add(content[at : at + 1000])
         out += stream.end()
-    return bytes(out + stream.finish())
+    return bytes(out + b"".join(stream.finish()))
 
 
 def read(data: bytes) -> dict[str, bytes]:
@@ -47,12 +45,3 @@ def test_form_for_files_beyond_4_gib() -> None:
 def test_more_files_than_16_bits_count() -> None:
     found = read(archive([(str(n), b"", 0) for n in range(70_000)]))
     assert len(found) == 70_000
-
-
-@pytest.mark.parametrize(
-    ("key", "name"),
-    [("../../etc/passwd", "_/_/etc/passwd"), ("/abs", "abs"), ("a//./b", "a/b"), ("/", "_"),
-     ("a\\..\\b", "a/_/b")],
-)  # fmt: skip
-def test_names_stay_below_the_folder(key: str, name: str) -> None:
-    assert safe_name(key) == name

@@ -1,12 +1,17 @@
 """The endpoints of the console's file browser. A request names the bucket by its id in the path and
 the object key in the query string, because browsers remove `..` from paths.
 
-    request      bucket and key lookup, error reporting and streaming
-    browse       listing folders and deleting objects
-    download     downloads, previews and zip archives of folders
-    uploads      single-request and resumable multipart uploads
-    versions     version history and deleted objects
-    links        short, revocable share links
-    share        presigned URLs, for clusters with an older node
-    zip_stream   streaming zip writer
+    request          bucket and key lookup, error reporting and streaming
+    browse           listing folders and deleting objects
+    sorted_listing   sorting and searching a whole folder
+    ordering         sort orders and name matching
+    move             copying, moving and renaming
+    download         downloads and previews
+    archive          zip archives of folders and selections
+    uploads          single-request and resumable multipart uploads
+    versions         version history and deleted objects
+    links            short, revocable share links
+    share            presigned URLs, for clusters with an older node
+    zip_names        safe and distinct paths in an archive
+    zip_stream       streaming zip writer
 """

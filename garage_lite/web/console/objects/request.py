@@ -45,7 +45,12 @@ def object_handler(handler: Handler) -> Handler:
 
 async def requested_bucket(ctx: RequestContext) -> Bucket:
     """Return the bucket whose id is in the path. Raises AdminError, NoSuchBucket or Unavailable."""
-    catalog, wanted = ctx.node.s3.directory, bucket_id(ctx.path_params["bucket"])
+    return await bucket_with_id(ctx, ctx.path_params["bucket"])
+
+
+async def bucket_with_id(ctx: RequestContext, text: str) -> Bucket:
+    """Return the bucket with this id in hex. Raises AdminError, NoSuchBucket or Unavailable."""
+    catalog, wanted = ctx.node.s3.directory, bucket_id(text)
     if not ctx.node.s3.has_layout():
         raise Unavailable("This node has no role yet, so it can't store objects.")
     await catalog.ensure_fresh()
@@ -75,18 +80,25 @@ def key_from(text: object) -> bytes:
     return key
 
 
+def folder_from(text: str) -> bytes:
+    """Validate and encode the name of a folder. The empty name is the top of the bucket."""
+    if text and not text.endswith("/"):
+        raise bad_request("a folder name must end with a slash")
+    return key_from(text) if text else b""
+
+
 async def send_all(
     ctx: RequestContext, response: web.StreamResponse, content: AsyncIterator[bytes]
 ) -> web.StreamResponse:
-    """Stream `content` as the response body.
+    """Stream `content` as the response body, and close it in any case.
 
     If that fails midway, the connection is aborted, so that the client cannot mistake a truncated
     body for a complete one.
     """
     request = ctx.request
     try:
-        await response.prepare(request)
         async with aclosing(content) as chunks:  # type: ignore[type-var]
+            await response.prepare(request)
             async for chunk in chunks:
                 async with asyncio.timeout(STALL_SECONDS_MAX):
                     await response.write(chunk)

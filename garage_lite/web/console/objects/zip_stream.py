@@ -9,9 +9,10 @@ format is PKWARE's APPNOTE 6.3.10, sections 4.3 and 4.5.3 (zip64, for files and 
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final
-from zlib import crc32
+from zlib import compressobj, crc32, decompressobj
 
 _LOCAL: Final = struct.Struct("<4s5H3I2H")
 _CENTRAL: Final = struct.Struct("<4s6H3I5H2I")
@@ -23,19 +24,26 @@ _ZIP32, _ZIP64 = 20, 45
 """The values of "version needed to extract"."""
 _MAX32: Final = 0xFFFFFFFF
 _MAX16: Final = 0xFFFF
-ENTRY_BYTES: Final = _CENTRAL.size + 28
-"""Maximum size of a central directory entry, excluding the file name."""
+_UNIX: Final = 3 << 8
+"""The system in "version made by". For MS-DOS, unzip would decode names as code page 437."""
+_FILE_MODE, _FOLDER_MODE = 0o100644 << 16, 0o040755 << 16 | 0x10
+_CHUNK_BYTES: Final = 4096
+ENTRY_BYTES: Final = 24
+"""Estimated size of a compressed central directory entry, excluding the file name."""
 
 
 class ZipStream:
     """The writer of one archive.
 
     For each file, call `begin`, then `add` for each chunk, then `end`. Call `finish` last. Each
-    method returns the bytes to send next; `add` returns the chunk itself.
+    method returns the bytes to send next; `add` returns the chunk itself. A name that ends with a
+    slash is a folder. The central directory is kept compressed until `finish`.
     """
 
     def __init__(self) -> None:
         self._directory = bytearray()
+        self._compressor = compressobj(1)
+        self._directory_size = 0
         self._files = 0
         self._offset = 0
         self._start = 0
@@ -43,6 +51,11 @@ class ZipStream:
         self._when = (0, 0)
         self._zip64 = False
         self._crc = self._size = 0
+
+    @property
+    def directory_bytes(self) -> int:
+        """The memory that the central directory takes so far."""
+        return len(self._directory)
 
     def begin(self, name: str, size: int, modified_ms: int) -> bytes:
         """Start a file of `size` bytes and return its local header."""
@@ -83,9 +96,9 @@ class ZipStream:
             start = _MAX32
         extra = struct.pack(f"<2H{len(wide)}Q", 1, 8 * len(wide), *wide) if wide else b""
         version = _ZIP64 if wide else _ZIP32
-        self._directory += _CENTRAL.pack(
+        entry = _CENTRAL.pack(
             b"PK\1\2",
-            version,
+            _UNIX | version,
             version,
             _FLAGS,
             0,
@@ -98,16 +111,22 @@ class ZipStream:
             0,
             0,
             0,
-            0,
+            _FOLDER_MODE if self._name.endswith(b"/") else _FILE_MODE,
             start,
         )
-        self._directory += self._name + extra
+        entry += self._name + extra
+        self._directory += self._compressor.compress(entry)
+        self._directory_size += len(entry)
         self._files += 1
         return descriptor
 
-    def finish(self) -> bytes:
-        """Return the central directory and the end records."""
-        files, size, start = self._files, len(self._directory), self._offset
+    def finish(self) -> Iterator[bytes]:
+        """Yield the central directory and the end records."""
+        self._directory += self._compressor.flush()
+        decompressor = decompressobj()
+        for at in range(0, len(self._directory), _CHUNK_BYTES):
+            yield decompressor.decompress(self._directory[at : at + _CHUNK_BYTES])
+        files, size, start = self._files, self._directory_size, self._offset
         end = b""
         if files >= _MAX16 or start >= _MAX32:
             end = _END64.pack(
@@ -116,18 +135,11 @@ class ZipStream:
             )  # fmt: skip
         counted = min(files, _MAX16)
         end += _END.pack(b"PK\5\6", 0, 0, counted, counted, size, min(start, _MAX32), 0)
-        return bytes(self._directory) + end
+        yield end
 
     def _emit(self, data: bytes) -> bytes:
         self._offset += len(data)
         return data
-
-
-def safe_name(key: str) -> str:
-    """Convert a key to a relative path that cannot escape the directory into which it is
-    extracted."""
-    parts = [part for part in key.replace("\\", "/").split("/") if part not in ("", ".")]
-    return "/".join("_" if part == ".." else part for part in parts) or "_"
 
 
 def _dos_time(modified_ms: int) -> tuple[int, int]:

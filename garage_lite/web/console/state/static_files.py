@@ -37,6 +37,7 @@ _PANEL_SECTIONS: Final = """
 """
 DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
+    "browser.",
     "cluster_key.",
     "domain.",
     "emptying.",

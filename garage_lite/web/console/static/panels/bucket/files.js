@@ -3,59 +3,43 @@ import { request } from "../../api.js";
 import { chosenFiles, droppedFiles } from "../../file-input.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
-import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 import { upload, useUploads } from "../../uploads.js";
-import { html, useCallback, useEffect, useRef, useState } from "../../view.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
+import { Actions } from "./browser/actions.js";
+import { downloadArchive, fitsOneArchive } from "./browser/content.js";
+import { useFolder } from "./browser/folder.js";
+import { Grid } from "./browser/grid.js";
+import { List } from "./browser/list.js";
+import { MoveDialog } from "./browser/move.js";
 import { DeleteDialog } from "./delete-files.js";
 import { nameOf } from "./name.js";
 import { Preview } from "./preview.js";
+import { ShareDialog } from "./sharing.js";
+import { HistoryDialog } from "./versions/history.js";
 
 const PRESENT_MAX = 100;
-
-/** List a folder page by page. Returns {folders, objects, next, error, more, reload}. */
-function useFolder(bucket, prefix) {
-  const [state, setState] = useState({});
-  const latestRequest = useRef(0);
-  /** Load `pages` more pages and append them to `before`. */
-  const load = useCallback(async (pages, before = { folders: [], objects: [], pages: 0 }) => {
-    const requestId = ++latestRequest.current;
-    let shown = before;
-    try {
-      do {
-        const page = await request(`/api/objects/${bucket}`, { query: { prefix, after: shown.next } });
-        if (requestId !== latestRequest.current) return;
-        shown = {
-          folders: [...shown.folders, ...page.folders], objects: [...shown.objects, ...page.objects],
-          next: page.next, pages: shown.pages + 1,
-        };
-      } while (shown.next && shown.pages < before.pages + pages);
-      setState(shown);
-    } catch (error) {
-      if (requestId === latestRequest.current) setState((now) => ({ ...now, error }));
-    }
-  }, [bucket, prefix]);
-  useEffect(() => {
-    setState({});
-    load(1);
-  }, [load]);
-  return { ...state, reload: () => load(state.pages ?? 1), more: () => load(1, state) };
-}
+const ORDERS = ["name", "size", "modified"].flatMap((sort) => [{ sort, descending: false }, { sort, descending: true }]);
 
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
-  const [search, setSearch] = useState("");
-  const folder = useFolder(bucket.id, at + search);
+  const [typed, setTyped] = useState("");
+  const search = typed.trim();
+  const [order, setOrder] = useState(ORDERS[0]);
+  const [view, setView] = useState("list");
+  const folder = useFolder(bucket.id, at, { search, ...order });
   const [chosen, setChosen] = useState(new Set());
-  const [open, setOpen] = useState(null);
-  const [dialog, setDialog] = useState(null);
+  const [dialog, setDialog] = useState({});
   const [conflict, setConflict] = useState(null);
-  useEffect(() => {
-    setChosen(new Set());
-    setSearch("");
+  const [packing, setPacking] = useState(false);
+  useLayoutEffect(() => {
+    setTyped("");
+    setDialog({});
   }, [at]);
+  useLayoutEffect(() => setChosen(new Set()), [at, search]);
   const renew = () => {
     folder.reload();
     reload();
@@ -66,38 +50,84 @@ export function Tab({ bucket, query, reload }) {
     if (there.size) setConflict({ files, there });
     else upload(bucket.id, files);
   });
-  const objects = (folder.objects ?? []).filter(({ key }) => key !== at);
-  const folders = folder.folders ?? [];
+  const archive = async (top, keys) => {
+    setPacking(true);
+    await withToast(async () => {
+      if (keys && !fitsOneArchive(top, keys)) throw new Error(t("browser.selection_too_long"));
+      await downloadArchive(bucket.id, top, keys);
+    });
+    setPacking(false);
+  };
+  /** Open a dialog for one entry, or else for the selection. */
+  const open = (name, entry) => setDialog({ name, entry, keys: entry ? [entry.key] : [...chosen] });
+  const changed = (isSelectionUsed = true) => {
+    if (isSelectionUsed) setChosen(new Set());
+    renew();
+  };
+  const { entries } = folder;
+  const shared = { bucket, at, entries, chosen, setChosen, open };
   return html`
     <${DropZone} drop=${add}>
       <div class="files-head">
         ${at && html`<${Path} bucket=${bucket} at=${at} />`}
         <div class="row">
           <${UploadButtons} add=${add} />
-          <button class="button" onClick=${() => setDialog("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>
-          ${(folders.length > 0 || objects.length > 0) && html`<a class="button" href=${zipOf(bucket.id, at)} download><${Icon} name="down" />${t("files.zip")}</a>`}
+          <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>
+          ${entries?.length > 0 && !search && html`<button class="button" disabled=${packing} onClick=${() => archive(at)}><${Icon} name="down" />${t("files.zip")}</button>`}
         </div>
-        <label class="search"><span class="hidden-text">${t("files.search")}</span><${Icon} name="search" />
-          <input type="search" placeholder=${t("files.search")} value=${search} onInput=${(event) => setSearch(event.target.value)} /></label>
       </div>
-      ${chosen.size > 0 && html`<div class="chosen" role="status"><span>${t("files.chosen", { n: chosen.size })}</span><div class="row">
-        <button class="button small" onClick=${() => setChosen(new Set())}>${t("files.choose_none")}</button>
-        <button class="button small danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("delete")}</button></div></div>`}
+      <${ViewOptions} ...${{ typed, setTyped, order, setOrder, view, setView }} />
+      ${chosen.size > 0 && html`<${Selection} ...${shared} packing=${packing} download=${() => archive(at, [...chosen])} />`}
       <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
-      ${folder.objects ? objects.length + folders.length
-        ? html`<${Listing} ...${{ bucket, at, folders, objects, chosen, setChosen, setOpen }} />`
-        : html`<${Empty} search=${search} />` : !folder.error && html`<${Spinner} />`}
-      ${folder.next && html`<div class="actions middle"><button class="button" onClick=${folder.more}>${t("files.more")}</button></div>`}
+      <${Status} folder=${folder} search=${search} packing=${packing} />
+      ${entries?.length > 0 && (view === "grid" ? html`<${Grid} key=${at} ...${shared} />` : html`<${List} ...${shared} order=${order} setOrder=${setOrder} />`)}
+      ${entries?.length === 0 && !folder.reading && !folder.stopped && html`<${Empty} search=${search} />`}
+      ${entries && folder.total > entries.length && html`<div class="row middle"><span class="soft">${t("browser.shown", { n: entries.length, total: folder.total })}</span>
+        <button class="button" disabled=${!folder.hasMore} onClick=${folder.more}>${t("files.more")}</button></div>`}
     <//>
     <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
-    ${open && html`<${Preview} bucket=${bucket} object=${open} close=${() => setOpen(null)} changed=${renew} />`}
-    ${dialog === "delete" && html`<${DeleteDialog} bucket=${bucket} names=${[...chosen]} close=${() => setDialog(null)}
-      changed=${() => { setChosen(new Set()); renew(); }} />`}
-    ${dialog === "folder" && html`<${NewFolder} bucket=${bucket} at=${at} close=${() => setDialog(null)} />`}
+    <${Dialogs} key=${dialog.name} ...${{ ...dialog, bucket, at, folder, open, archive, changed }} close=${() => setDialog((now) => (now.name === dialog.name ? {} : now))} />
     ${conflict && html`<${Replace} ...${conflict} bucket=${bucket} close=${() => setConflict(null)} />`}`;
 }
 
-const zipOf = (bucket, key) => `/api/objects/${bucket}/zip?${new URLSearchParams({ key })}`;
+function Dialogs({ name, entry, keys, ...shared }) {
+  const { bucket, close, changed } = shared;
+  if (name === "preview") return html`<${Preview} ...${shared} object=${entry} />`;
+  if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
+  if (name === "share") return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
+  if (name === "history") return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
+  if (name === "delete") return html`<${DeleteDialog} bucket=${bucket} names=${keys} close=${close} changed=${changed} />`;
+  if (name === "folder") return html`<${NewFolder} ...${shared} />`;
+  return ["rename", "move", "copy"].includes(name) && html`<${MoveDialog} ...${shared} keys=${keys} mode=${name} />`;
+}
+
+function ViewOptions({ typed, setTyped, order, setOrder, view, setView }) {
+  const orderName = ({ sort, descending }) => `${sort}_${descending ? "descending" : "ascending"}`;
+  return html`<div class="files-view">
+    <label class="search"><span class="hidden-text">${t("browser.search")}</span><${Icon} name="search" />
+      <input type="search" maxlength="200" placeholder=${t("browser.search")} value=${typed} onInput=${(event) => setTyped(event.target.value)} /></label>
+    <select aria-label=${t("browser.sort")} value=${orderName(order)} onChange=${(event) => setOrder(ORDERS[event.target.selectedIndex])}>
+      ${ORDERS.map(orderName).map((name) => html`<option key=${name} value=${name}>${t(`browser.${name}`)}</option>`)}</select>
+    <div class="segments" role="group" aria-label=${t("browser.view")}>${["list", "grid"].map((name) => html`
+      <button key=${name} aria-pressed=${view === name ? "true" : "false"} onClick=${() => setView(name)}>${t(`browser.${name}`)}</button>`)}</div></div>`;
+}
+
+const Selection = ({ chosen, setChosen, open, packing, download }) => html`
+  <div class="chosen"><span role="status">${t("files.chosen", { n: chosen.size })}</span><div class="row">
+    <button class="button small" disabled=${packing} onClick=${download}><${Icon} name="down" />${t("download")}</button>
+    <button class="button small" onClick=${() => open("move")}><${Icon} name="move" />${t("browser.move")}</button>
+    <button class="button small" onClick=${() => open("copy")}><${Icon} name="copy" />${t("browser.copy")}</button>
+    <button class="button small danger" onClick=${() => open("delete")}><${Icon} name="trash" />${t("delete")}</button>
+    <button class="button small quiet" onClick=${() => setChosen(new Set())}>${t("files.choose_none")}</button></div></div>`;
+
+/** Say so whenever the list is not the whole result. */
+function Status({ folder, search, packing }) {
+  if (packing) return html`<${Spinner} text=${t("browser.packing")} />`;
+  if (folder.reading && folder.read) return html`<${Spinner} text=${t(search ? "browser.searching" : "browser.sorting", { n: folder.read })} />`;
+  if (!folder.entries?.length && !folder.error && folder.reading !== false) return html`<${Spinner} />`;
+  const further = html`<button class="button small" onClick=${folder.searchFurther}>${t("browser.search_further")}</button>`;
+  return folder.stopped && !folder.reading && html`<${Notice} kind="warn" action=${further}>${t("browser.search_stopped", { n: folder.read })}<//>`;
+}
 
 /** Return the keys of the files that already exist. Only the first 10 * PRESENT_MAX are checked. */
 async function existingKeys(bucket, files) {
@@ -171,32 +201,8 @@ function DropZone({ drop, children }) {
     ${children}${over && html`<div class="drop-hint"><${Icon} name="up" />${t("files.drop")}</div>`}</div>`;
 }
 
-function Listing({ bucket, at, folders, objects, chosen, setChosen, setOpen }) {
-  const toggle = (name) => {
-    const now = new Set(chosen);
-    if (!now.delete(name)) now.add(name);
-    setChosen(now);
-  };
-  const all = [...folders, ...objects.map(({ key }) => key)];
-  const box = (name, label) => html`<td class="box-cell"><input type="checkbox" class="box" aria-label=${t("files.choose", { name: label })}
-    checked=${chosen.has(name)} onChange=${() => toggle(name)} /></td>`;
-  return html`
-    <div class="table"><table class="files">
-      <thead><tr><td class="box-cell"><input type="checkbox" class="box" aria-label=${t("files.choose_all")} checked=${chosen.size === all.length}
-          onChange=${() => setChosen(new Set(chosen.size === all.length ? [] : all))} /></td>
-        <th>${t("files.name")}</th><th class="number">${t("files.size")}</th><th class="wide-only">${t("files.modified")}</th></tr></thead>
-      <tbody>
-        ${folders.map((folder) => html`<tr key=${folder}>${box(folder, folder.slice(at.length))}
-          <td colspan="3"><a class="row-link file" href=${to("buckets", bucket.id, "files", { at: folder })}><${Icon} name="folder" />
-            <span>${sanitizeName(folder.slice(at.length, -1)) || "/"}</span></a></td></tr>`)}
-        ${objects.map((object) => html`<tr key=${object.key}>${box(object.key, object.key.slice(at.length))}
-          <td><button class="row-link file" onClick=${() => setOpen(object)}><${Icon} name="file" /><span>${sanitizeName(object.key.slice(at.length))}</span></button></td>
-          <td class="number">${bytes(object.size)}</td><td class="wide-only soft">${dateTime(object.modified)}</td></tr>`)}
-      </tbody></table></div>`;
-}
-
 const Empty = ({ search }) => html`<div class="card empty"><${Icon} name=${search ? "search" : "up"} />
-  <h2>${t(search ? "files.none_found" : "files.none")}</h2><p>${t(search ? "files.search_hint" : "files.none_hint")}</p></div>`;
+  <h2>${t(search ? "browser.no_matches" : "files.none")}</h2><p>${t(search ? "browser.search_hint" : "files.none_hint")}</p></div>`;
 
 function NewFolder({ bucket, at, close }) {
   const submit = async ({ name }) => {

@@ -1,37 +1,50 @@
-// The dialog for one file: preview, download, share and delete. Content is never executed: images,
-// audio and video use media elements, and everything else is shown as text.
+// The dialog for one file: preview, download, share and delete. Content never runs in the console:
+// images, audio and video use media elements, a PDF goes to the browser's own viewer, and
+// everything else is shown as text.
 import { responseError } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
-import { html, useEffect, useState } from "../../view.js";
-import { DeleteDialog } from "./delete-files.js";
-import { ShareDialog } from "./sharing.js";
+import { html, useEffect, useLayoutEffect, useState } from "../../view.js";
+import { contentOf, kindOf } from "./browser/content.js";
+import { decodeText } from "./browser/decode.js";
+import { baseName, isFolder } from "./browser/folder.js";
 
 const TEXT_BYTES = 64 * 1024;
-const MEDIA = {
-  img: /\.(png|jpe?g|gif|webp|avif|bmp)$/i,
-  audio: /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i,
-  video: /\.(mp4|m4v|webm|ogv|mov)$/i,
-};
+/** The arrow keys have their own meaning in these elements. */
+const USES_ARROWS = "audio, video, input";
 
-const contentOf = (bucket, key, view) => `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
-
-export function Preview({ bucket, object, close, changed }) {
-  const [dialog, setDialog] = useState(null);
-  const name = object.key.split("/").pop();
-  if (dialog === "delete") return html`<${DeleteDialog} bucket=${bucket} names=${[object.key]} close=${close} changed=${changed} />`;
-  if (dialog === "share") return html`<${ShareDialog} bucket=${bucket} object=${object} close=${close} />`;
+/** `folder` is a result of `useFolder`. `open(name, entry)` replaces the dialog. */
+export function Preview({ bucket, object, folder, open, close }) {
+  const name = baseName(object.key);
+  const files = (folder.entries ?? []).filter(({ key }) => !isFolder(key));
+  const index = files.findIndex(({ key }) => key === object.key);
+  const [previous, next] = index < 0 ? [] : [files[index - 1], files[index + 1]];
+  const show = (entry) => entry && open("preview", entry);
+  useEffect(() => {
+    if (index >= 0 && !next && folder.hasMore && !folder.error) folder.more();
+  }, [object.key, folder.hasMore]);
+  useLayoutEffect(() => {
+    const pressed = (event) => {
+      if (event.altKey || event.ctrlKey || event.metaKey || event.shiftKey || event.target.closest?.(USES_ARROWS)) return;
+      show({ ArrowLeft: previous, ArrowRight: next }[event.key]);
+    };
+    addEventListener("keydown", pressed);
+    return () => removeEventListener("keydown", pressed);
+  });
+  const step = (entry, text) => html`<button class="button small" aria-disabled=${entry ? "false" : "true"} onClick=${() => show(entry)}>${t(text)}</button>`;
   return html`
     <${Dialog} title=${sanitizeName(name)} close=${close} wide>
-      <${Content} bucket=${bucket.id} object=${object} />
+      ${files.length > 1 && html`<div class="spread">${step(previous, "browser.previous")}${step(next, "browser.next")}</div>`}
+      <div class="stack"><${Content} key=${object.key} bucket=${bucket.id} object=${object} /></div>
       <dl class="facts"><dt>${t("files.size")}</dt><dd>${bytes(object.size)}</dd>
         <dt>${t("files.modified")}</dt><dd>${dateTime(object.modified)}</dd>
         <dt>${t("preview.key")}</dt><dd class="mono">${sanitizeName(object.key)}</dd></dl>
       <div class="actions">
-        <button class="button danger quiet" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("delete")}</button>
-        <button class="button" onClick=${() => setDialog("share")}><${Icon} name="share" />${t("share")}</button>
+        <button class="button danger quiet" onClick=${() => open("delete", object)}><${Icon} name="trash" />${t("delete")}</button>
+        ${bucket.versioning && html`<button class="button" onClick=${() => open("history", object)}><${Icon} name="history" />${t("versions.history")}</button>`}
+        <button class="button" onClick=${() => open("share", object)}><${Icon} name="share" />${t("share")}</button>
         <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}><${Icon} name="down" />${t("download")}</a>
         <button class="button" onClick=${close}>${t("close")}</button></div>
     <//>`;
@@ -39,10 +52,14 @@ export function Preview({ bucket, object, close, changed }) {
 
 function Content({ bucket, object }) {
   const [broken, setBroken] = useState(false);
-  const kind = Object.keys(MEDIA).find((each) => MEDIA[each].test(object.key));
+  const kind = kindOf(object.key);
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
   if (!kind) return html`<${Text} bucket=${bucket} object=${object} />`;
-  if (broken) return html`<p class="look soft">${t("preview.none")}</p>`;
+  if (broken) return html`<p class="look soft">${t("browser.broken")}</p>`;
+  if (kind === "pdf") {
+    if (!navigator.pdfViewerEnabled) return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
+    return html`<iframe class="look-pdf" src=${contentOf(bucket, object.key, "pdf")} title=${sanitizeName(object.key)}></iframe>`;
+  }
   const source = contentOf(bucket, object.key, "media");
   const failed = () => setBroken(true);
   if (kind === "img") return html`<div class="look"><img src=${source} alt=${object.key} onError=${failed} /></div>`;
@@ -51,19 +68,19 @@ function Content({ bucket, object }) {
 
 function Text({ bucket, object }) {
   const [shown, setShown] = useState({});
+  const isCut = object.size > TEXT_BYTES;
   useEffect(() => {
     const load = async () => {
       const headers = { Range: `bytes=0-${TEXT_BYTES - 1}` };
       const response = await fetch(contentOf(bucket, object.key, "text"), { headers });
-      const text = await response.text();
-      if (!response.ok) throw responseError(response.status, text);
-      setShown({ text });
+      if (!response.ok) throw responseError(response.status, await response.text());
+      setShown({ text: decodeText(new Uint8Array(await response.arrayBuffer()), isCut) });
     };
     load().catch((error) => setShown({ error }));
-  }, [object.key]);
+  }, []);
   if (shown.error) return html`<${ErrorNotice} error=${shown.error} />`;
   if (shown.text === undefined) return html`<${Spinner} />`;
-  if (/[\0\ufffd]/.test(shown.text.slice(0, 4096))) return html`<p class="look soft">${t("preview.none")}</p>`;
+  if (shown.text === null) return html`<p class="look soft">${t("preview.none")}</p>`;
   return html`<pre class="look-text" tabindex="0" aria-label=${object.key}>${shown.text}</pre>
-    ${object.size > TEXT_BYTES && html`<p class="soft small-text">${t("preview.begins", { size: bytes(TEXT_BYTES) })}</p>`}`;
+    ${isCut && html`<p class="soft small-text">${t("preview.begins", { size: bytes(TEXT_BYTES) })}</p>`}`;
 }

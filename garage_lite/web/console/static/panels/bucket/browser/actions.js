@@ -1,0 +1,28 @@
+// The menu of one file or folder.
+import { Dialog } from "../../../parts/dialog.js";
+import { Icon } from "../../../parts/icon.js";
+import { sanitizeName, t } from "../../../texts.js";
+import { html } from "../../../view.js";
+import { contentOf } from "./content.js";
+import { baseName, isFolder } from "./folder.js";
+
+/** `open(name, entry)` replaces the menu with another dialog. `archive(folder)` downloads a folder. */
+export function Actions({ bucket, entry, open, archive, close }) {
+  const { key } = entry;
+  const item = (dialog, icon, text, style = "") => html`
+    <button class="button quiet ${style}" onClick=${() => open(dialog, entry)}><${Icon} name=${icon} />${t(text)}</button>`;
+  const download = html`<${Icon} name="down" />${t("download")}`;
+  return html`<${Dialog} title=${sanitizeName(baseName(key))} close=${close}>
+    <div class="entry-menu">
+      ${isFolder(key)
+        ? html`<button class="button quiet" onClick=${() => { close(); archive(key); }}>${download}</button>`
+        : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`}
+      ${!isFolder(key) && item("share", "share", "share")}
+      ${!isFolder(key) && bucket.versioning && item("history", "history", "versions.history")}
+      ${item("rename", "edit", "browser.rename")}
+      ${item("move", "move", "browser.move")}
+      ${item("copy", "copy", "browser.copy")}
+      ${item("delete", "trash", "delete", "danger")}
+    </div>
+    <div class="actions"><button class="button" onClick=${close}>${t("close")}</button></div><//>`;
+}

@@ -1,0 +1,103 @@
+// Loads a folder in the wanted order. The node reads it one stretch at a time and returns the first
+// entries of each, which are merged here by their rank. Neither side holds the whole folder.
+import { request } from "../../../api.js";
+import { useEffect, useRef, useState } from "../../../view.js";
+
+const PAGE = 200;
+/** A search stops after this many files, until the user asks to go on. */
+const SEARCH_KEYS = 200_000;
+const TYPING_MS = 250;
+
+export const isFolder = (key) => key.endsWith("/");
+
+/** Return the last part of a key, with the slash if it is a folder. */
+export const baseName = (key) => key.match(/[^/]*\/?$/)[0];
+
+export const parentOf = (key) => key.slice(0, key.length - baseName(key).length);
+
+const byRank = (a, b) => (a.rank < b.rank ? -1 : a.rank > b.rank ? 1 : 0);
+
+/**
+ * Read the folder once for the entries that follow `earlier`. `report` gets each partial result.
+ * A result is {entries, total, read, stopped}, where `total` also counts entries that were not kept.
+ */
+async function readOnce(path, query, earlier, keysMax, signal, report) {
+  const last = earlier.at(-1);
+  const after = last && { afterRank: last.rank, afterName: last.key.slice(query.folder.length) };
+  const result = { entries: earlier, total: earlier.length, read: 0, stopped: false };
+  let best = [];
+  let from;
+  do {
+    const stretch = await request(path, { query: { ...query, ...after, from }, signal });
+    // A search finds a folder again in each stretch that it spans.
+    const known = new Set(best.map(({ key }) => key));
+    const fresh = stretch.entries.filter(({ key }) => !known.has(key));
+    best = [...best, ...fresh].sort(byRank).slice(0, stretch.limit); // stable: ties stay in key order
+    result.entries = [...earlier, ...best];
+    result.total += stretch.found - (stretch.entries.length - fresh.length);
+    result.read += stretch.read;
+    from = stretch.next;
+    result.stopped = Boolean(from) && result.read >= keysMax;
+    if (from) report({ ...result });
+  } while (from && !result.stopped);
+  return result;
+}
+
+/**
+ * List a folder, or search it and its subfolders.
+ *
+ * Returns {entries, total, read, reading, stopped, error, hasMore, more, searchFurther, reload}.
+ * While `reading` is set, the entries are only the first of those that were read so far.
+ */
+export function useFolder(bucket, folder, { search = "", sort = "name", descending = false } = {}) {
+  const view = JSON.stringify([bucket, folder, search, sort, descending]);
+  const [state, setState] = useState({});
+  const running = useRef(null);
+  const now = state.view === view ? state : { view, shown: PAGE, keysMax: search ? SEARCH_KEYS : Infinity };
+  const latest = useRef(now);
+  latest.current = now;
+
+  /** Load entries after `earlier` until there are enough to show. */
+  const load = async (earlier, changes = {}) => {
+    running.current?.abort();
+    const { signal } = (running.current = new AbortController());
+    const start = { ...latest.current, ...changes, error: null, reading: true };
+    const update = (values) => signal.aborted || setState((before) => ({ ...before, ...values }));
+    // A list that is being reloaded stays on the page until the new one is complete.
+    const report = (partial) => update(start.entries ? { read: partial.read } : partial);
+    const query = { folder, sort, search: search || undefined, descending: descending ? 1 : undefined };
+    setState({ ...start, read: 0 });
+    try {
+      let result = { entries: earlier };
+      do result = await readOnce(`/api/objects/${bucket}/sorted`, query, result.entries, start.keysMax, signal, report);
+      while (result.entries.length < Math.min(start.shown, result.total));
+      update({ ...result, reading: false });
+    } catch (error) {
+      // A partial list would look like the whole folder.
+      update({ error, reading: false, entries: start.entries, total: start.total });
+    }
+  };
+  const loadLatest = useRef(load);
+  loadLatest.current = load;
+  useEffect(() => {
+    const timer = setTimeout(() => loadLatest.current([]), search ? TYPING_MS : 0);
+    return () => {
+      clearTimeout(timer);
+      running.current?.abort();
+    };
+  }, [view]);
+
+  const more = () => {
+    const shown = now.shown + PAGE;
+    if (now.entries.length >= Math.min(shown, now.total)) setState((before) => ({ ...before, shown }));
+    else load(now.entries, { shown });
+  };
+  return {
+    ...now,
+    entries: now.entries?.slice(0, now.shown),
+    hasMore: !now.reading && now.total > now.shown,
+    more,
+    searchFurther: () => load([], { keysMax: now.keysMax * 4 }),
+    reload: () => loadLatest.current([]),
+  };
+}

@@ -1,0 +1,94 @@
+"""Tests zip archives of selections, and that interrupted downloads release their memory."""
+
+import asyncio
+import io
+import zipfile
+from types import SimpleNamespace
+
+import pytest
+
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.web.console.objects import archive
+from garage_lite.web.console.objects.archive import Selection, fits, zipped
+from garage_lite.web.console.objects.request import send_all
+from tests.core.store.world import World, pattern
+
+HOSTILE = [
+    "../x", "_/x", "/x", "x", "./x", "a//b", "a/b", "a", "a.txt", "a\\..\\b", "a/_/b", "C:/x",
+    "line\nbreak", "line_break", "nul\0.txt", "é" * 300, "é" * 301, "data/", ".. /x", "<b>\"'.txt",
+]  # fmt: skip
+
+
+@pytest.fixture
+async def w(tmp_path):
+    async with World(tmp_path) as world:
+        world.s3 = SimpleNamespace(
+            objects=world.objects, listing=Listing(world.tables), clock=world.clock
+        )
+        yield world
+
+
+async def download(w, folder, names):
+    chunks = zipped(w.s3, Selection(w.bucket.id, folder, names, "top"), "missing.txt")
+    return zipfile.ZipFile(io.BytesIO(b"".join([chunk async for chunk in chunks])))
+
+
+async def released(w):
+    """Wait until the canceled reads have returned their memory."""
+    async with asyncio.timeout(30):
+        while True:
+            if not w.budget.reservation_count:
+                return
+            await asyncio.sleep(0.01)
+
+
+async def test_every_hostile_name_is_extracted_to_a_file_of_its_own(w, tmp_path):
+    for name in HOSTILE:
+        await w.put(name.encode(), name.encode())
+    with await download(w, b"", [b""]) as found:
+        for name in found.namelist():
+            assert name.isprintable() and "\\" not in name
+            assert not {"", ".", ".."} & set(name.split("/"))
+        assert {"top/x", "top/a", "top/<b>\"'.txt"} <= set(found.namelist())
+        found.extractall(tmp_path / "out")
+    files = [path for path in (tmp_path / "out" / "top").rglob("*") if path.is_file()]
+    assert sorted(path.read_bytes().decode() for path in files) == sorted(HOSTILE)
+
+
+async def test_a_selection_has_each_file_once_and_reports_missing_ones(w):
+    for key in (b"f/a", b"f/ab", b"f/d/1", b"f/d/empty/", b"f/e/2"):
+        await w.put(key, b"")
+    with await download(w, b"f/", [b"d/1", b"d/", b"a", b"a", b"go\nne"]) as found:
+        assert found.namelist() == ["top/a", "top/d/1", "top/d/empty/", "missing.txt"]
+        (line,) = found.read("missing.txt").decode().splitlines()
+        assert line.startswith('"go\\nne": ')
+
+
+async def test_too_many_files_are_refused_in_advance(w, monkeypatch):
+    monkeypatch.setattr(archive, "DIRECTORY_BYTES_MAX", 100)
+    for n in range(5):
+        await w.put(b"%d" % n, b"")
+    assert await fits(w.s3, Selection(w.bucket.id, b"", [b"1", b"2"], "top"))
+    assert not await fits(w.s3, Selection(w.bucket.id, b"", [b""], "top"))
+
+
+async def test_an_archive_that_ends_after_a_file_header_releases_the_file(w):
+    await w.put(b"big", pattern(9000))
+    chunks = zipped(w.s3, Selection(w.bucket.id, b"", [b""], "top"), "missing.txt")
+    await anext(chunks)
+    assert w.budget.reservation_count > 0
+    await chunks.aclose()
+    await released(w)
+
+
+async def test_a_download_whose_headers_cannot_be_sent_releases_the_file(w):
+    async def prepare(request):
+        raise ConnectionResetError
+
+    version = await w.put(b"big", pattern(9000))
+    content = await w.objects.read(w.bucket.id, version, 0, version.size)
+    assert w.budget.reservation_count > 0
+    ctx = SimpleNamespace(request=SimpleNamespace(transport=None))
+    with pytest.raises(ConnectionResetError):
+        await send_all(ctx, SimpleNamespace(prepare=prepare), content)
+    await released(w)
