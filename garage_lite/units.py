@@ -1,7 +1,8 @@
 """Parses and formats human-readable sizes and durations for the configuration and the CLI.
 
 Sizes follow the `bytesize` convention that Garage uses: K, KB, M, MB... are powers of 1000, and Ki,
-KiB, Mi, MiB... are powers of 1024. This module does not know what is being measured.
+KiB, Mi, MiB... are powers of 1024. French units (Go, Gio, jours) and decimal commas are accepted
+too. This module does not know what is being measured.
 """
 
 from __future__ import annotations
@@ -11,69 +12,101 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Final
 
-_SIZE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([a-zA-Z]*)\s*", re.ASCII)
-_PREFIXES: Final = "kmgtpe"
-_SIZE_MAX: Final = 2**63 - 1
+from garage_lite.core.text.normalize import plain, unquote
 
-_DURATION: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([a-zA-Z]+)\s*", re.ASCII)
+_NUMBER: Final = r"(\d{1,3}(?:[ ']\d{3})+(?:[.,]\d+)?|[.,]?\d+(?:[.,]\d+)*)"
+_SIZE: Final = re.compile(rf"{_NUMBER}\s*([a-z]*)", re.ASCII)
+_SIZE_MAX: Final = 2**63 - 1
+_BYTES: Final[Mapping[str, int]] = {
+    **dict.fromkeys(("", "b", "o", "byte", "bytes", "octet", "octets"), 1),
+    **{
+        name: base**power
+        for power, words in enumerate(
+            ("kilo kibi", "mega mebi", "giga gibi", "tera tebi", "peta pebi", "exa exbi"), 1
+        )
+        for word, mark, base in zip(words.split(), ("", "i"), (1000, 1024), strict=True)
+        for name in (
+            *(word[0] + mark + end for end in ("", "b", "o")),
+            *(word + end for end in ("byte", "bytes", "octet", "octets")),
+        )
+    },
+}
+
+_DURATION: Final = re.compile(rf"{_NUMBER}\s*([a-z]+)(?:,? (?:and|et) |, )?\s*", re.ASCII)
 _SECONDS: Final[Mapping[str, Decimal]] = {
     name: Decimal(seconds)
     for names, seconds in (
-        ("ms msec millis millisecond milliseconds", "0.001"),
-        ("s sec secs second seconds", "1"),
-        ("m min mins minute minutes", "60"),
-        ("h hr hrs hour hours", "3600"),
-        ("d day days", "86400"),
-        ("w week weeks", "604800"),
-        ("month months", "2629746"),
-        ("y yr yrs year years", "31556952"),
+        ("ms msec millis millisecond milliseconds milliseconde millisecondes", "0.001"),
+        ("s sec secs second seconds seconde secondes", "1"),
+        ("m min mins minute minutes mn", "60"),
+        ("h hr hrs hour hours heure heures", "3600"),
+        ("d day days j jour jours", "86400"),
+        ("w week weeks sem semaine semaines", "604800"),
+        ("month months mois", "2629746"),
+        ("y yr yrs year years an ans annee annees", "31556952"),
     )
     for name in names.split()
 }
 
 
 def parse_size(text: str) -> int:
-    """Parse a size such as "10M", "1.5 GiB" or "4096" into bytes.
+    """Parse a size such as "10M", "1.5 GiB", "1,5 To" or "4096" into bytes.
 
     Raises ValueError with a user-facing message.
     """
-    match = _SIZE.fullmatch(text)
-    factor = _size_factor(match[2].lower()) if match else None
-    if match is None or factor is None:
-        raise ValueError(f"{text!r} is no size; expected for example 500, 10M, 1.5G or 64 MiB")
-    size = int(Decimal(match[1]) * factor)
+    match = _SIZE.fullmatch(_words(text))
+    number = _number(match[1], text) if match else None
+    if match is None or number is None or match[2] not in _BYTES:
+        raise ValueError(f"{text!r} is not a size; use for example 500 MB, 1.5 TB or 64 MiB")
+    size = int(number * _BYTES[match[2]])
     if size > _SIZE_MAX:
-        raise ValueError(f"{text!r} is more than can be counted")
+        raise ValueError(f"{text!r} is too large")
     return size
 
 
-def _size_factor(unit: str) -> int | None:
-    if unit in ("", "b"):
-        return 1
-    power = _PREFIXES.find(unit[0]) + 1
-    if power == 0 or unit[1:] not in ("", "b", "i", "ib"):
-        return None
-    base = 1024 if unit[1:].startswith("i") else 1000
-    return int(base**power)
+def parse_count(text: str) -> int:
+    """Parse a whole number, which may have thousands separators. Raises ValueError."""
+    digits = _words(text)
+    if not re.fullmatch(r"\d+|[1-9]\d{0,2}([ ',._])\d{3}(\1\d{3})*", digits, re.ASCII):
+        raise ValueError(f"{text!r} is not a whole number")
+    return int(re.sub(r"\D", "", digits))
 
 
 def parse_duration_ms(text: str) -> int:
-    """Parse a duration such as "6h", "1d 12h" or "90 s" into milliseconds.
+    """Parse a duration such as "6h", "1d 12h", "1h30" or "2 jours" into milliseconds.
 
     Raises ValueError with a user-facing message.
     """
+    words = re.sub(r"(?<=\d)( ?h ?[0-5]\d)$", r"\1min", _words(text))
     total, at = Decimal(0), 0
-    while at < len(text):
-        match = _DURATION.match(text, at)
-        seconds = _SECONDS.get(match[2].lower()) if match else None
-        if match is None or seconds is None:
-            at = 0
-            break
-        total += Decimal(match[1]) * seconds
+    while at < len(words) or at == 0:
+        match = _DURATION.match(words, at)
+        number = _number(match[1], text) if match else None
+        if match is None or number is None or match[2] not in _SECONDS:
+            raise ValueError(f"{text!r} is not a duration; use for example 30s, 10min, 6h or 1d")
+        total += number * _SECONDS[match[2]]
         at = match.end()
-    if at == 0:
-        raise ValueError(f"{text!r} is no duration; expected for example 30s, 10min, 6h or 1d")
     return int(total * 1000)
+
+
+def _words(text: str) -> str:
+    return plain(unquote(text)).lower().replace("é", "e")
+
+
+def _number(digits: str, text: str) -> Decimal | None:
+    """Parse a number with a decimal point or comma and with thousands separators.
+
+    A single point is always a decimal point, as in Garage. Raises ValueError, which quotes `text`,
+    if a single comma could be either.
+    """
+    digits = re.sub("[ ']", "", digits)
+    if re.fullmatch(r"[1-9]\d{0,2},\d{3}", digits):
+        whole, decimal = digits.replace(",", ""), Decimal(digits.replace(",", ".")).normalize()
+        raise ValueError(f"the comma in {text!r} is ambiguous; write {whole} or {decimal:f}")
+    if re.fullmatch(r"\d*[.,]?\d+", digits):
+        return Decimal(digits.replace(",", "."))
+    grouped = re.fullmatch(r"[1-9]\d{0,2}([.,])\d{3}(?:\1\d{3})*(?:(?!\1)[.,]\d+)?", digits)
+    return Decimal(digits.replace(grouped[1], "").replace(",", ".")) if grouped else None
 
 
 def format_size(size: int, *, binary: bool = False) -> str:

@@ -183,7 +183,7 @@ def test_every_key_is_read(tmp_path: Path) -> None:
     assert config.consul_discovery.meta == (("region", "x"),)
     (ignored,) = config.warnings
     assert ignored.endswith(
-        "mean nothing here and are ignored: db_engine, lmdb_map_size, fjall_block_cache_size"
+        "have no effect and are ignored: db_engine, lmdb_map_size, fjall_block_cache_size"
     )
 
 
@@ -236,26 +236,26 @@ def test_secrets_never_show(tmp_path: Path) -> None:
         ("[admin]\napi_bind_adr = 1", "unknown key admin.api_bind_adr (did you mean admin.api_bi"),
         ('replication_mode = "3"', "replication_mode is no longer supported"),
         ("block_size = 100", "block_size: 100 is out of range; expected 4096 to 16777216 bytes"),
-        ('block_size = "1X"', "block_size: '1X' is no size; expected for example 500, 10M"),
-        ("block_size = true", "block_size: expected a text in quotes"),
+        ('block_size = "1X"', "block_size: '1X' is not a size; use for example 500 MB"),
+        ("block_size = true", "block_size: expected a string in quotes"),
         ("block_max_concurrent_reads = 0", "expected a whole number from 1 to 1024, got 0"),
         ("data_fsync = 1", "data_fsync: expected true or false, got 1"),
         ("compression_level = 23", 'expected a zstd level from -99 to 22, or "none"; got 23'),
         ('consistency_mode = "strong"', "expected consistent or degraded or dangerous, got 'stro"),
-        ('metadata_auto_snapshot_interval = "6x"', "'6x' is no duration; expected for example"),
-        ('metadata_auto_snapshot_interval = "1s"', "too short; expected a minute at least"),
+        ('metadata_auto_snapshot_interval = "6x"', "'6x' is not a duration; use for example"),
+        ('metadata_auto_snapshot_interval = "1s"', "too short; the minimum is one minute"),
         ('rpc_public_addr = "host"', "rpc_public_addr: 'host' is not a valid address"),
         ('rpc_public_addr_subnet = "x"', "rpc_public_addr_subnet: 'x' does not appear to be"),
         ('bootstrap_peers = ["x@h:1"]', "a node id must be 64 hexadecimal digits"),
-        ("bootstrap_peers = 1", "expected a list of texts"),
+        ("bootstrap_peers = 1", "expected a list of strings"),
         ('rpc_secret_file = "/x"', "only one of rpc_secret and rpc_secret_file can be set"),
         ("admin = 1", "[admin] must be a section"),
         ("[s3_web]\n", "the key s3_web.bind_addr is missing"),
-        ("[admin]\ntls_key = 'k'", "admin.tls_certificate and admin.tls_key go together"),
+        ("[admin]\ntls_key = 'k'", "admin.tls_certificate and admin.tls_key must be set together"),
         ("[k2v_api]\npublic_endpoint = 'h:1'", "expected a URL such as https://s3.example.org"),
-        ("[admin]\nadmin_token = ''", "admin.admin_token: expected a text in quotes"),
+        ("[admin]\nadmin_token = ''", "admin.admin_token: expected a string in quotes"),
         ("[consul_discovery]\napi = 'x'", "consul_discovery.api: expected catalog or agent"),
-        ("[consul_discovery]\nmeta = 1", "consul_discovery.meta: expected a section of texts"),
+        ("[consul_discovery]\nmeta = 1", "consul_discovery.meta: expected a section of strings"),
         ("= 3", "is not valid TOML"),
     ],
 )
@@ -379,7 +379,7 @@ def test_a_secret_file_named_in_the_file(tmp_path: Path) -> None:
     ("flags", "message"),
     [
         (GlobalFlags(rpc_secret="abc"), "rpc_secret must be 64 hexadecimal digits"),
-        (GlobalFlags(rpc_secret=ONE + "  "), "rpc_secret must be 64 hexadecimal digits"),
+        (GlobalFlags(rpc_secret=ONE + "0"), "rpc_secret must be 64 hexadecimal digits"),
         (GlobalFlags(rpc_secret_file="/nothing/here"), "can't read the secret file /nothing/here"),
         (
             GlobalFlags(rpc_secret=ONE, rpc_secret_file="/x"),

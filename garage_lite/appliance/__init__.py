@@ -3,6 +3,7 @@ uses `join` and `restore`.
 
     main              starts the console, and the node once it is configured
     setup_notice      publishes the setup code until the appliance is claimed
+    card              the setup code on the memory card
     data_locations    suggests and tests directories for the node's data
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation

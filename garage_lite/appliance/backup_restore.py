@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import json
 import logging
-import tomllib
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
@@ -21,6 +20,8 @@ from garage_lite.backup.destination import Destination
 from garage_lite.backup.host import Host
 from garage_lite.backup.restore import DataMissing, restore
 from garage_lite.backup.settings import CONFIG_NAME
+from garage_lite.config.paths import typed_path
+from garage_lite.config.schema import parse_config
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
@@ -152,7 +153,7 @@ class BackupRestore:
         text = read_whole(self._files, self._restored, MIB)
         if text is None or self._files.exists(f"{self._directory}/{CONFIG_NAME}"):
             return None
-        return str(tomllib.loads(text.decode())["metadata_dir"])
+        return typed_path(parse_config(text)["metadata_dir"])
 
     def _is_whole(self, metadata_dir: str) -> bool:
         has_key = self._files.exists(f"{metadata_dir}/{SECRET_NAME}")

@@ -17,12 +17,12 @@ import json
 import logging
 import socket
 import sys
-import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.appliance.backup_restore import BackupRestore
+from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
@@ -30,6 +30,8 @@ from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
+from garage_lite.config.paths import typed_path
+from garage_lite.config.schema import parse_config
 from garage_lite.config.secret_files import RPC_SECRET_BYTES, GlobalFlags, write_secret
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -45,9 +47,8 @@ from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.net.rpc.identity import SECRET_NAME
-from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
-from garage_lite.core.wire.address import parse_address
+from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import METALOG, Node
 from garage_lite.privileged.client import PrivilegedClient
@@ -62,7 +63,6 @@ from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_not
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.console.auth.origin_check import OriginCheck
-from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.machine import DataLocation, SetupPlan
@@ -72,7 +72,6 @@ log = logging.getLogger("garage_lite.appliance")
 
 CONFIG_NAME: Final = "garage.toml"
 CONFIG_BYTES_MAX: Final = 64 * KIB
-CARD_SETTINGS: Final = "garage-lite.toml"
 CARD_CODE: Final = "garage-lite-setup.txt"
 JOIN_SECONDS_MAX: Final = 60.0
 """Maximum time for the cluster layout to reach a node that has just joined."""
@@ -98,7 +97,7 @@ class ApplianceOptions:
     """Socket of the privileged service, if it is installed."""
     card: str | None = None
     """Mount point of the memory card's first partition, which any computer can read. The user may
-    put CARD_SETTINGS there when flashing the card, and finds the setup code there in CARD_CODE."""
+    put garage-lite.toml there, and finds the setup code there in CARD_CODE."""
 
 
 def run_appliance(options: ApplianceOptions) -> int:
@@ -128,7 +127,7 @@ async def _run(options: ApplianceOptions) -> int:
             await console.account.apply_reset()  # now, so that the new code is published below
         except OSError as error:
             log.error("The console's password can't be reset: %s", error)
-        console.account.setup_code(_setup_code_from_card(files, options.card))
+        console.account.setup_code(options.card and setup_code_from_card(files, options.card))
         code_files = [
             *options.code_files,
             *([f"{options.card}/{CARD_CODE}"] if options.card else []),
@@ -162,22 +161,6 @@ async def _run(options: ApplianceOptions) -> int:
     return stopping.status
 
 
-def _setup_code_from_card(files: Files, card: str | None) -> str | None:
-    """Return the `setup_code` that the user chose when flashing the card, if any."""
-    if card is None:
-        return None
-    path = f"{card}/{CARD_SETTINGS}"
-    try:
-        text = read_whole(files, path, CONFIG_BYTES_MAX) or b""
-        code = normalize_code(str(tomllib.loads(text.decode()).get("setup_code", "")))
-    except (OSError, ValueError) as error:
-        log.warning("%s can't be read: %s", path, error)
-        return None
-    if text and not code:
-        log.warning("%s has no setup_code of 8 letters and digits, such as 7KQ2-9MXV", path)
-    return code or None
-
-
 async def _open_console(
     stop: contextlib.AsyncExitStack, console_listeners: ConsoleListeners, addresses: Sequence[str]
 ) -> None:
@@ -185,7 +168,7 @@ async def _open_console(
     only."""
     for number, text in enumerate(addresses):
         try:
-            address = str(parse_address(text))
+            address = str(parse_address(without_scheme(text)))
             await stop.enter_async_context(console_listeners.listen(address))
         except ValueError as error:
             raise ConfigError(f"{text}: {error}") from error
@@ -267,7 +250,7 @@ class Appliance:
         missing, not that the node is new."""
         text = read_whole(self._files, self._config_path, CONFIG_BYTES_MAX) or b""
         try:
-            directory = tomllib.loads(text.decode()).get("metadata_dir", "")
+            directory = typed_path(str(parse_config(text).get("metadata_dir", "")))
         except ValueError:
             return  # `load` reports the syntax error
         if not self._holds_node(directory):

@@ -10,7 +10,6 @@ import copy
 import json
 import re
 import shlex
-import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -28,7 +27,8 @@ from garage_lite.backup.settings import (
 from garage_lite.config import APPLIANCE_CONFIG_FILE, DEFAULT_CONFIG_FILE, embedded_table
 from garage_lite.config.joined import JOINED_NAME
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
-from garage_lite.config.schema import ROOT_KEYS, parse_section
+from garage_lite.config.paths import typed_path
+from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.limits import MIB
@@ -135,7 +135,7 @@ def _locate(
 
 def _parse(text: bytes, where: str) -> Table:
     try:
-        return tomllib.loads(text.decode())
+        return parse_config(text)
     except ValueError as error:
         raise BackupFailed(f"{where} is not valid TOML: {error}") from error
 
@@ -235,8 +235,8 @@ def _add_named_files(host: Host, plan: Plan, table: Table, saved: Mapping[str, b
     for setting in (*SECRET_SETTINGS, *CERTIFICATE_SETTINGS):
         section, name = _setting(table, setting)
         path = section.get(name)
-        if isinstance(path, str) and setting in saved and not host.files.exists(path):
-            plan.files[host.resolve(path)] = saved[setting]
+        if isinstance(path, str) and setting in saved and not host.files.exists(typed_path(path)):
+            plan.files[host.resolve(typed_path(path))] = saved[setting]
     if not {"rpc_secret", "rpc_secret_file"} & table.keys() and "rpc_secret_file" in saved:
         secret = saved["rpc_secret_file"].decode().strip()
         joined = saved.get(JOINED_NAME, f'rpc_secret = "{secret}"\n'.encode())

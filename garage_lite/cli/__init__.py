@@ -75,6 +75,7 @@ def _main(arguments: Sequence[str]) -> int:
         status = launch_new_version(arguments, os.environ)
         if status is not None:
             return status
-    from garage_lite.cli.shell.run import run
+    from garage_lite.cli.shell.run import expand_paths, run
 
+    expand_paths(values, (*GLOBAL_OPTIONS, *command.options, *command.positionals))
     return run(command.run, values, os.environ)

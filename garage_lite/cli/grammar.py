@@ -390,7 +390,7 @@ _NODE_COMMANDS: Final = (
     command(
         "node join",
         "Join a cluster with a join string; the node must be stopped",
-        Positional("STRING", "The join string"),
+        Positional("STRING", "The join string", many=True),
         run="local.join:join",
     ),
     command(

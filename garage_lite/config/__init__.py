@@ -13,6 +13,7 @@ key, the problem and the allowed values. This package never opens a data directo
     joined          joined.toml, the cluster settings saved by `node join`
     key_path        where the cluster key file is
     kubernetes      location and credentials of the Kubernetes API inside a pod
+    paths           `~` and stray blanks in paths
     secret_files    secrets from flags, the environment and files with mode 0600
     volume          one directory for the configuration and the data, as in the container image
 """
@@ -20,7 +21,6 @@ key, the problem and the allowed values. This package never opens a data directo
 from __future__ import annotations
 
 import os
-import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -40,7 +40,9 @@ from garage_lite.config.schema import (
     S3_WEB_KEYS,
     SECTIONS,
     Key,
+    SettingError,
     ignored_keys,
+    parse_config,
     parse_section,
 )
 from garage_lite.config.secret_files import (
@@ -55,6 +57,8 @@ from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import BLOCK_BYTES, MEMORY_BODY_BUFFERS
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.documents import line_of_key
+from garage_lite.core.text.normalize import TextError
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
@@ -225,12 +229,16 @@ def load(path: str, flags: GlobalFlags) -> Config:
     """Read a garage.toml. `flags` must already include the environment. Raises ConfigError."""
     try:
         with open(path, "rb") as file:
-            table = tomllib.load(file)
+            content = file.read()
     except OSError as error:
         raise ConfigError(f"can't read the configuration file {path}: {error.strerror}") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    try:
+        return from_table(parse_config(content), path, flags)
+    except TextError as error:
         raise ConfigError(f"{path} is not valid TOML: {error}") from error
-    return from_table(table, path, flags)
+    except SettingError as error:
+        line = line_of_key(content, error.section, error.key)
+        raise ConfigError(error.message + (f" (line {line})" if line else "")) from error
 
 
 def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags) -> Config:
@@ -278,7 +286,8 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     values["rpc_secret"] = None if secret is None else parse_rpc_secret(secret)
     values.pop("rpc_secret_file", None)
     values = {name: value for name, value in values.items() if name not in DB_ENGINE_KEYS}
-    return Config(**values, source=source, warnings=_warnings(table, where))
+    directories = [values["metadata_dir"], *(each.path for each in values["data_dir"])]
+    return Config(**values, source=source, warnings=_warnings(table, where, directories))
 
 
 def require_rpc_secret(config: Config) -> bytes:
@@ -286,7 +295,7 @@ def require_rpc_secret(config: Config) -> bytes:
     if config.rpc_secret is None:
         raise ConfigError(
             f"{config.source or 'the configuration'} has no rpc_secret: set rpc_secret or"
-            " rpc_secret_file (make one with: openssl rand -hex 32), or join a cluster with"
+            " rpc_secret_file (generate one with: openssl rand -hex 32), or join a cluster with"
             " `garage-lite node join`"
         )
     return config.rpc_secret
@@ -381,11 +390,18 @@ def _check_tls(table: Mapping[str, Any], where: str) -> None:
     for name in SECTIONS:
         section = _section(table, name, where)
         if ("tls_certificate" in section) != ("tls_key" in section):
-            raise ConfigError(f"{where}: {name}.tls_certificate and {name}.tls_key go together")
+            raise ConfigError(
+                f"{where}: {name}.tls_certificate and {name}.tls_key must be set together"
+            )
 
 
-def _warnings(table: Mapping[str, Any], where: str) -> tuple[str, ...]:
-    ignored = ignored_keys(table)
-    if not ignored:
-        return ()
-    return (f"{where}: these settings mean nothing here and are ignored: {', '.join(ignored)}",)
+def _warnings(table: Mapping[str, Any], where: str, directories: list[str]) -> tuple[str, ...]:
+    warnings = [
+        f"{where}: using {path}, which exists in a folder named ~ and not in the home directory."
+        " Write this absolute path in the configuration"
+        for path in directories
+        if "/~/" in f"{path}/" and f"{path}/".startswith(f"{os.path.abspath('~')}/")
+    ]
+    if ignored := ", ".join(ignored_keys(table)):
+        warnings.append(f"{where}: these settings have no effect and are ignored: {ignored}")
+    return tuple(warnings)

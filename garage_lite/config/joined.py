@@ -8,13 +8,13 @@ configuration change.
 from __future__ import annotations
 
 import os
-import tomllib
 from collections.abc import Sequence
 from typing import Any, Final
 
-from garage_lite.config.schema import ROOT_KEYS, parse_section
+from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.config.secret_files import read_secret, write_secret
 from garage_lite.core.errors import ConfigError
+from garage_lite.core.text.normalize import TextError
 
 JOINED_NAME: Final = "joined.toml"
 JOINED_KEYS: Final = ("rpc_secret", "rpc_admission", "bootstrap_peers")
@@ -32,8 +32,8 @@ def read_joined(metadata_dir: str, allow_world_readable: bool) -> dict[str, Any]
         return {}
     text = read_secret(path, allow_world_readable)
     try:
-        table = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+        table = parse_config(text.encode())
+    except TextError as error:
         raise ConfigError(f"{path} is not valid TOML: {error}") from error
     keys = {name: ROOT_KEYS[name] for name in JOINED_KEYS}
     return parse_section(table, "", keys, path)

@@ -8,20 +8,25 @@ and key. This module does not know where secrets come from or which keys depend 
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.text.documents import fold_name, parse_toml
+from garage_lite.core.text.normalize import plain, unquote
 from garage_lite.core.wire.address import (
     Address,
     Peer,
     parse_address,
     parse_peer,
     parse_tcp_address,
+    without_scheme,
 )
 from garage_lite.units import parse_duration_ms, parse_size
 
@@ -40,6 +45,32 @@ class Key:
     required: bool = False
     name: str | None = None
     """The name of the `Config` field, if it differs from the key. Field names end in their unit."""
+
+
+class SettingError(ConfigError):
+    """An error in one key, whose line the caller can look up."""
+
+    def __init__(self, message: str, section: str, key: str) -> None:
+        super().__init__(message)
+        self.section, self.key = section, key
+
+
+def parse_config(content: bytes) -> dict[str, Any]:
+    """Parse garage.toml into a table, with known names in their usual case. Raises TextError."""
+    table = _fold_names(parse_toml(content), {*ROOT_KEYS, *SECTIONS})
+    for name, keys in SECTIONS.items():
+        if isinstance(table.get(name), dict):
+            table[name] = _fold_names(table[name], keys)
+    return table
+
+
+def _fold_names(table: Mapping[str, Any], known: Container[str]) -> dict[str, Any]:
+    folded: dict[str, Any] = {}
+    for name, value in table.items():
+        usual = fold_name(name)
+        is_free = usual in known and usual not in table and usual not in folded
+        folded[usual if is_free else name] = value
+    return folded
 
 
 def parse_section(
@@ -63,12 +94,12 @@ def parse_section(
         if key is None:
             hint = _hint(name, section, keys)
             if hint:
-                raise ConfigError(f"{where}: unknown key {shown} ({hint})")
+                raise SettingError(f"{where}: unknown key {shown} ({hint})", section, name)
             continue  # reported by `ignored_keys`
         try:
             values[key.name or name] = key.parse(raw)
         except ValueError as error:
-            raise ConfigError(f"{where}: {shown}: {error}") from error
+            raise SettingError(f"{where}: {shown}: {error}", section, name) from error
     for name, key in keys.items():
         if key.required and name not in table:
             shown = f"{section}.{name}" if section else name
@@ -101,20 +132,40 @@ def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
 
 def parse_flag(text: str) -> bool:
     """Parse a boolean from an environment variable."""
-    if text.lower() in ("true", "1", "yes"):
+    word = unquote(text).lower()
+    if word in ("true", "1", "yes", "on"):
         return True
-    if text.lower() in ("false", "0", "no"):
+    if word in ("false", "0", "no", "off"):
         return False
     raise ValueError(f"expected true or false, got {text!r}")
 
 
 def _string(raw: Any) -> str:
     if not isinstance(raw, str) or not raw:
-        raise ValueError("expected a text in quotes")
+        raise ValueError("expected a string in quotes")
     return raw
 
 
+def _name(raw: Any) -> str:
+    """Parse a string whose syntax has no typographic characters and no blanks at its ends."""
+    return plain(_string(raw)) or raw
+
+
+def _path(raw: Any) -> str:
+    return typed_path(_string(raw))
+
+
+def _root_domain(raw: Any) -> str:
+    """Parse a domain, also if it is written as a URL or with the wildcard of its DNS record."""
+    domain = re.sub(r"(?i)^(https?://)?\*?|\.?(:\d+)?/?$", "", _name(raw))
+    if re.search(r"[*/]", domain):
+        raise ValueError(f"expected a domain such as .web.example.org, got {raw!r}")
+    return domain or raw
+
+
 def _bool(raw: Any) -> bool:
+    if isinstance(raw, str):
+        return parse_flag(raw)
     if not isinstance(raw, bool):
         raise ValueError(f"expected true or false, got {raw!r}")
     return raw
@@ -122,12 +173,12 @@ def _bool(raw: Any) -> bool:
 
 def _strings(raw: Any) -> tuple[str, ...]:
     if not isinstance(raw, list):
-        raise ValueError("expected a list of texts")
+        raise ValueError("expected a list of strings")
     return tuple(_string(item) for item in raw)
 
 
 def _proxies(raw: Any) -> tuple[str, ...]:
-    entries = _strings(raw)
+    entries = tuple(map(plain, _strings(raw)))
     for entry in entries:
         try:
             if entry != "unix":
@@ -141,6 +192,8 @@ def _proxies(raw: Any) -> tuple[str, ...]:
 
 def _integer(low: int, high: int) -> Callable[[Any], int]:
     def parse(raw: Any) -> int:
+        if isinstance(raw, str) and re.fullmatch(r"-?[0-9]{1,18}", plain(raw)):
+            raw = int(plain(raw))
         if isinstance(raw, bool) or not isinstance(raw, int) or not low <= raw <= high:
             raise ValueError(f"expected a whole number from {low} to {high}, got {raw!r}")
         return raw
@@ -163,21 +216,23 @@ def _size(low: int = 0, high: int = 2**63 - 1) -> Callable[[Any], int]:
 def _duration(raw: Any) -> int:
     milliseconds = parse_duration_ms(_string(raw))
     if milliseconds < 60_000:
-        raise ValueError(f"{raw!r} is too short; expected a minute at least")
+        raise ValueError(f"{raw!r} is too short; the minimum is one minute")
     return milliseconds
 
 
 def _one_of(*allowed: str) -> Callable[[Any], str]:
     def parse(raw: Any) -> str:
-        if raw not in allowed:
+        word = plain(str(raw)).lower()
+        if word not in allowed:
             raise ValueError(f"expected {' or '.join(allowed)}, got {raw!r}")
-        return str(raw)
+        return word
 
     return parse
 
 
 def _address(raw: Any) -> Address:
-    return parse_address(_string(raw))
+    text = _string(raw)
+    return parse_address(text if text.startswith(("/", "unix:")) else without_scheme(text))
 
 
 def _tcp_address(raw: Any) -> Address:
@@ -188,13 +243,13 @@ def _tcp_address(raw: Any) -> Address:
 
 
 def _public_address(raw: Any) -> str:
-    return str(parse_tcp_address(_string(raw)))
+    return str(parse_tcp_address(without_scheme(_string(raw))))
 
 
 def _subnet(raw: Any) -> str:
     import ipaddress
 
-    return str(ipaddress.ip_network(_string(raw), strict=False))
+    return str(ipaddress.ip_network(_name(raw), strict=False))
 
 
 def _peers(raw: Any) -> tuple[Peer, ...]:
@@ -203,7 +258,7 @@ def _peers(raw: Any) -> tuple[Peer, ...]:
 
 def _endpoint(raw: Any) -> str:
     """Parse a URL, which must have a scheme. Garage accepts one without but then cannot use it."""
-    text = _string(raw)
+    text = _name(raw)
     parts = urlsplit(text)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError(f"expected a URL such as https://s3.example.org, got {text!r}")
@@ -211,7 +266,7 @@ def _endpoint(raw: Any) -> str:
 
 
 def _compression(raw: Any) -> int | None:
-    if isinstance(raw, str) and raw.lower() == "none":
+    if isinstance(raw, str) and plain(raw).lower() == "none":
         return None
     try:
         return _integer(-99, 22)(raw)
@@ -221,7 +276,7 @@ def _compression(raw: Any) -> int | None:
 
 def _data_dir(raw: Any) -> tuple[dict[str, Any], ...]:
     if isinstance(raw, str) and raw:
-        return ({"path": raw},)
+        return ({"path": typed_path(raw)},)
     if not isinstance(raw, list) or not raw:
         raise ValueError('expected a path, or a list of { path = "...", capacity = "..." }')
     entries = tuple(_data_dir_entry(entry) for entry in raw)
@@ -236,7 +291,7 @@ def _data_dir(raw: Any) -> tuple[dict[str, Any], ...]:
 def _data_dir_entry(raw: Any) -> dict[str, Any]:
     if not isinstance(raw, dict) or not isinstance(raw.get("path"), str) or not raw["path"]:
         raise ValueError('each entry needs a path: { path = "...", capacity = "..." }')
-    path = raw["path"]
+    path = typed_path(raw["path"])
     for name in raw:
         if name not in ("path", "capacity", "read_only"):
             raise ValueError(f"{path}: unknown key {name}; expected path, capacity, read_only")
@@ -249,12 +304,12 @@ def _data_dir_entry(raw: Any) -> dict[str, Any]:
 
 def _pairs(raw: Any) -> tuple[tuple[str, str], ...]:
     if not isinstance(raw, dict):
-        raise ValueError("expected a section of texts")
+        raise ValueError("expected a section of strings")
     return tuple((name, _string(value)) for name, value in raw.items())
 
 
 def _copies(raw: Any) -> int | None:
-    if raw == "auto":
+    if plain(str(raw)).lower() == "auto":
         return None
     try:
         return _integer(1, 16)(raw)
@@ -269,10 +324,10 @@ def _anything(raw: Any) -> None:
 _MILLISECONDS: Final = _integer(1, 3_600_000)
 
 ROOT_KEYS: Final[Mapping[str, Key]] = {
-    "metadata_dir": Key(_string, required=True),
+    "metadata_dir": Key(_path, required=True),
     "data_dir": Key(_data_dir, required=True),
-    "metadata_snapshots_dir": Key(_string),
-    "cluster_key_file": Key(_string),
+    "metadata_snapshots_dir": Key(_path),
+    "cluster_key_file": Key(_path),
     "metadata_fsync": Key(_bool),
     "data_fsync": Key(_bool),
     "metadata_auto_snapshot_interval": Key(_duration, name="metadata_auto_snapshot_interval_ms"),
@@ -293,7 +348,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "data_replication_factor": Key(_integer(1, 16)),
     "consistency_mode": Key(_one_of("consistent", "degraded", "dangerous")),
     "rpc_secret": Key(_string),
-    "rpc_secret_file": Key(_string),
+    "rpc_secret_file": Key(_path),
     "rpc_admission": Key(_one_of("secret", "explicit", "restored")),
     "rpc_bind_addr": Key(_address, required=True),
     "rpc_bind_outgoing": Key(_bool),
@@ -307,17 +362,17 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
 }
 
 _TLS_KEYS: Final[Mapping[str, Key]] = {
-    "tls_certificate": Key(_string),
-    "tls_key": Key(_string),
+    "tls_certificate": Key(_path),
+    "tls_key": Key(_path),
 }
 """Keys of every section that configures an HTTP listener. Either both or neither must be set."""
 
 S3_API_KEYS: Final[Mapping[str, Key]] = {
     "api_bind_addr": Key(_address),
-    "s3_region": Key(_string, required=True),
+    "s3_region": Key(_name, required=True),
     "strict_region": Key(_bool),
     "signature_v2": Key(_bool),
-    "root_domain": Key(_string),
+    "root_domain": Key(_root_domain),
     "public_endpoint": Key(_endpoint),
     "public_endpoint_path_style": Key(_bool),
     **_TLS_KEYS,
@@ -331,7 +386,7 @@ K2V_API_KEYS: Final[Mapping[str, Key]] = {
 
 S3_WEB_KEYS: Final[Mapping[str, Key]] = {
     "bind_addr": Key(_address, required=True),
-    "root_domain": Key(_string),
+    "root_domain": Key(_root_domain),
     "add_host_to_metrics": Key(_bool),
     **_TLS_KEYS,
 }
@@ -339,11 +394,11 @@ S3_WEB_KEYS: Final[Mapping[str, Key]] = {
 ADMIN_KEYS: Final[Mapping[str, Key]] = {
     "api_bind_addr": Key(_address),
     "admin_token": Key(_string),
-    "admin_token_file": Key(_string),
+    "admin_token_file": Key(_path),
     "metrics_token": Key(_string),
-    "metrics_token_file": Key(_string),
+    "metrics_token_file": Key(_path),
     "metrics_require_token": Key(_bool),
-    "trace_sink": Key(_string),
+    "trace_sink": Key(_name),
     **_TLS_KEYS,
 }
 
@@ -361,11 +416,11 @@ HTTPS_KEYS: Final[Mapping[str, Key]] = {
 
 CONSUL_KEYS: Final[Mapping[str, Key]] = {
     "api": Key(_one_of("catalog", "agent")),
-    "consul_http_addr": Key(_string, required=True),
+    "consul_http_addr": Key(_name, required=True),
     "service_name": Key(_string, required=True),
-    "ca_cert": Key(_string),
-    "client_cert": Key(_string),
-    "client_key": Key(_string),
+    "ca_cert": Key(_path),
+    "client_cert": Key(_path),
+    "client_key": Key(_path),
     "token": Key(_string),
     "tls_skip_verify": Key(_bool),
     "tags": Key(_strings),

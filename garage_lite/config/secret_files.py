@@ -6,14 +6,17 @@ Error messages never contain a secret's value.
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_flag
 from garage_lite.core.errors import ConfigError
+from garage_lite.core.text.normalize import BOM, TextError, decode_text, unquote
 
 RPC_SECRET_BYTES: Final = 32
 _SECRET_FILE_BYTES_MAX: Final = 64 * 1024
@@ -43,7 +46,9 @@ class GlobalFlags:
         """
 
         def env(name: str) -> str | None:
-            return environ.get(f"GARAGE_{name}") or None
+            value = environ.get(f"GARAGE_{name}")
+            is_path = name.endswith(("_FILE", "_VOLUME"))
+            return (typed_path(value) if is_path else value) if value else None
 
         found: dict[str, Any] = {
             "config_file": self.config_file or env("CONFIG_FILE"),
@@ -68,12 +73,17 @@ class GlobalFlags:
 def parse_rpc_secret(text: str) -> bytes:
     """Parse the network key from 64 hex digits. Raises a ConfigError that does not show the
     input."""
+    text = unquote(text)
     try:
         secret = bytes.fromhex(text)
     except ValueError:
         secret = b""
     if len(secret) != RPC_SECRET_BYTES or len(text) != 2 * RPC_SECRET_BYTES:
-        raise ConfigError("rpc_secret must be 64 hexadecimal digits (try: openssl rand -hex 32)")
+        found = "other characters" if len(text) == 64 else f"{len(text)} characters"
+        raise ConfigError(
+            f"rpc_secret must be 64 hexadecimal digits, but it has {found}"
+            " (generate one with: openssl rand -hex 32)"
+        )
     return secret
 
 
@@ -92,28 +102,34 @@ def choose_secret(
         if value is not None and file is not None:
             raise ConfigError(f"{level}: only one of {shown} and {shown}_file can be set")
         if file is not None:
-            return read_secret(file, allow)
+            return read_secret(file, allow, keep_bom=name.endswith("_token"))
         if value is not None:
             return str(value)
     return None
 
 
-def read_secret(path: str, allow_world_readable: bool) -> str:
+def read_secret(path: str, allow_world_readable: bool, *, keep_bom: bool = False) -> str:
     """Return a secret file's text without trailing whitespace. Other users must not have access to
-    the file."""
+    the file.
+
+    `keep_bom` keeps a UTF-8 byte order mark. Clients that read the same file send it as part of a
+    token, so the Admin API accepts the token with and without it.
+    """
     try:
-        with open(path, encoding="utf-8") as file:
+        with open(path, "rb") as file:
             mode = os.fstat(file.fileno()).st_mode & 0o7777
             if mode & 0o077 and not allow_world_readable:
                 raise ConfigError(
                     f"the secret file {path} is readable by others (mode 0{mode:o}, expected"
-                    " 0600): chmod it, or set allow_world_readable_secrets = true"
+                    " 0600): run chmod 600 on it, or set allow_world_readable_secrets = true"
                 )
-            return file.read(_SECRET_FILE_BYTES_MAX).rstrip()
+            content = file.read(_SECRET_FILE_BYTES_MAX)
+        bom = BOM if keep_bom and content.startswith(codecs.BOM_UTF8) else ""
+        return bom + decode_text(content).rstrip()
     except OSError as error:
         raise ConfigError(f"can't read the secret file {path}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"the secret file {path} is not text") from error
+    except TextError as error:
+        raise ConfigError(f"can't read the secret file {path}: {error}") from error
 
 
 def write_secret(path: str, text: str) -> None:

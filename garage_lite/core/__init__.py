@@ -16,7 +16,7 @@ nothing of HTTP, S3's wire format or the command line.
     findings    results of offline checks
     executor    thread pool for blocking work
     tasks       background tasks, cancellation and concurrent steps
-    text/       formatting of messages
+    text/       typed input and the formatting of messages
     model/      row types: objects, uploads, buckets, access keys
     layout/     assignment of partitions to nodes
     lsm/        file formats and algorithms of the LSM tree

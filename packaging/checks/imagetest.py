@@ -31,8 +31,9 @@ from typing import Any, Final, NamedTuple
 import environment
 import selftest
 from checks import machines
-from image import disk, settings
+from image import disk
 from image.imager import architecture
+from image.system import CARD_TEMPLATE
 from selftest import Failure, Reply, exchange, found, require
 
 DISK_GIB: Final = 8
@@ -97,7 +98,7 @@ class Box:
     def prepare(self) -> None:
         """Write a settings file onto the card, as a user would."""
         key = (self.directory / "key.pub").read_text().strip()
-        written = self.directory / settings.NAME
+        written = self.directory / CARD_TEMPLATE.name
         written.write_text(SETTINGS.format(name=NAME, key=key))
         card = f"{self.disk}@@{machines.card_offset(self.disk)}"
         environment.run(["mcopy", "-o", "-i", card, written, "::/"])

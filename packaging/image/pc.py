@@ -14,7 +14,7 @@ from typing import Final
 
 from builders import roots
 from builders.architectures import Architecture
-from image import disk, settings, system
+from image import disk, system
 from image.disk import CARD_LABEL, ROOT_LABEL, Partition
 
 LOADERS: Final = (
@@ -65,7 +65,7 @@ def build(arch: Architecture, root: Path, work: Path, target: Path) -> None:
     efi = disk.fat(work / "efi.fat", efi_tree(loaders, work / "efi"), EFI_MIB, "EFI")
     card = work / "card"
     card.mkdir()
-    (card / settings.NAME).write_text(settings.TEMPLATE)
+    (card / system.CARD_TEMPLATE.name).write_text(system.CARD_TEMPLATE.read_text())
     partitions = [
         Partition(disk.BIOS_BOOT, 1),
         Partition(disk.EFI_SYSTEM, EFI_MIB, efi),

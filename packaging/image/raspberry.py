@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from builders import roots
-from image import disk, initrd, settings
+from image import disk, initrd
 from image.disk import CARD_LABEL, ROOT_LABEL, Partition
+from image.system import CARD_TEMPLATE
 
 CARD_MIB: Final = 512
 """Two kernels with their first roots, while one replaces the other."""
@@ -42,7 +43,7 @@ def build(root: Path, work: Path, target: Path) -> None:
     shutil.rmtree(card, ignore_errors=True)
     (root / "boot/firmware").rename(card)
     (root / "boot/firmware").mkdir()
-    (card / settings.NAME).write_text(settings.TEMPLATE)
+    (card / CARD_TEMPLATE.name).write_text(CARD_TEMPLATE.read_text())
     boot = disk.fat(work / "card.fat", card, CARD_MIB, CARD_LABEL)
     system = disk.ext4(work / "root.ext4", root)._replace(type=disk.LINUX)
     disk.assemble(target, "dos", [Partition(disk.FAT32, CARD_MIB, boot), system])

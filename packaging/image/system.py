@@ -14,6 +14,7 @@ from builders import roots
 from builders.architectures import Architecture
 
 HERE: Final = Path(__file__).parent
+CARD_TEMPLATE: Final = HERE / "garage-lite.toml"
 SUITE: Final = "trixie"
 COMPONENTS: Final = "main non-free-firmware"
 PACKAGES: Final = (
@@ -92,8 +93,7 @@ def make(root: Path, arch: Architecture, package: Path) -> None:
     ]
     (root / "etc/apt/sources.list").write_text("".join(lines))
     shutil.copytree(HERE / "tree", root, symlinks=True, dirs_exist_ok=True)
-    shutil.copy(HERE / "settings.py", root / "usr/local/sbin/garage-lite-settings")
-    (root / "usr/local/sbin/garage-lite-settings").chmod(0o755)
+    install_settings(root)
     roots.run_inside(root, ["systemctl", "enable", *SERVICES], {})
     # Only smartctl is needed. The daemon would wake sleeping disks, and has no way to send mail.
     roots.run_inside(root, ["systemctl", "mask", "smartmontools.service"], {})
@@ -107,6 +107,20 @@ def _excluded() -> list[str]:
     documents = [f"/usr/share/{name}" for name in UNUSED if "*" in name]
     modules = [f"/usr/lib/modules/*/kernel/{name}/*" for name in UNUSED if "*" not in name]
     return documents + modules
+
+
+def install_settings(root: Path) -> None:
+    """Install the program that applies the card's settings, with its parser and the template."""
+    home, parser = root / "usr/local/lib/garage-lite-settings", "garage_lite/core/text"
+    (home / parser).mkdir(parents=True)
+    for module in (HERE.parent.parent / parser).glob("*.py"):
+        shutil.copyfile(module, home / parser / module.name)
+    shutil.copyfile(CARD_TEMPLATE, home / CARD_TEMPLATE.name)
+    shutil.copyfile(HERE / "settings.py", home / "settings.py")
+    (home / "settings.py").chmod(0o755)
+    command = root / "usr/local/sbin/garage-lite-settings"
+    command.parent.mkdir(exist_ok=True)
+    command.symlink_to("../lib/garage-lite-settings/settings.py")
 
 
 def forget_identity(root: Path) -> None:

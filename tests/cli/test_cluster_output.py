@@ -202,7 +202,7 @@ def test_layout_assign(quiet: FakeNode, cli: Cli) -> None:
         ("assign b9 -z z", "Please specify a capacity with the -c flag"),
         ("assign b9 -z z -c 1G -g", "Please specify only -c or -g"),
         ("assign b9 -z z -c 0", "-c: the capacity must not be 0"),
-        ("assign b9 -z z -c lots", "-c: 'lots' is no size"),
+        ("assign b9 -z z -c lots", "-c: 'lots' is not a size"),
         ("config", "Please specify an action for `garage-lite layout config`"),
         ("config -r some", "zone redundancy must be 'none'/'max' or an integer"),
         ("apply", "Please pass the new layout version number"),

@@ -10,17 +10,19 @@ import os
 import re
 import socket
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.text.card import Settings, Wifi
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.state.context import Console
 from image import disk, imager, settings
 from image.disk import Partition
-from image.settings import Problem, Settings, Wifi
+from image.system import install_settings
 from tests.durability import power
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFkzxWvU2m6vUVYjUcTMJJAPnM7hwJTzt3nPvC3hYQ0B me@home"
@@ -38,44 +40,40 @@ country = "DE"
 def test_settings_are_read_as_any_editor_saves_them() -> None:
     wifi = Wifi("Café #1", 'a "quoted" word', "DE")
     expected = Settings("garage-2", "7KQ2-9MXV", KEY, wifi)
-    assert settings.parse(ALL.encode()) == expected
-    assert settings.parse(b"\xef\xbb\xbf" + ALL.replace("\n", "\r\n").encode()) == expected
+    assert settings.parse(ALL.encode()).settings == expected
+    assert settings.parse(b"\xef\xbb\xbf" + ALL.replace("\n", "\r\n").encode()).settings == expected
 
 
 def test_the_template_sets_nothing_and_its_examples_are_right() -> None:
-    assert settings.parse(settings.TEMPLATE.encode()) == Settings()
-    examples = re.sub(r'(?m)^#(?=\[|\w+ = ")', "", settings.TEMPLATE)
-    found = settings.parse(examples.replace("AAAA...", "A" * 68).encode())
+    assert settings.parse(settings.TEMPLATE.read_bytes()).settings == Settings()
+    examples = re.sub(r'(?m)^#(?=\[|\w+ = ")', "", settings.TEMPLATE.read_text())
+    found = settings.parse(examples.replace("AAAA...", "A" * 68).encode()).settings
     assert all(found) and found.wifi is not None and all(found.wifi)
 
 
-@pytest.mark.parametrize(
-    ("text", "told"),
-    [
-        ('hostname = "My Box"', "hostname"),
-        ('hostname = "garage\\n"', "hostname"),
-        ("hostname = 7", "hostname"),
-        ('setup_code = "7KQ2-9MXU"', "setup_code"),
-        ('ssh_key = "-----BEGIN OPENSSH PRIVATE KEY-----"', "ssh_key"),
-        (f'ssh_key = "{KEY}\\n{KEY}"', "ssh_key"),
-        ('wifi = "home"', "wifi"),
-        ('[wifi]\npassword = "12345678"', "ssid"),
-        ('[wifi]\nssid = "home"\npassword = "short"', "password"),
-        ('[wifi]\nssid = "home"\ncountry = "Germany"', "country"),
-        ('[wifi]\nssid = "home"\nhostname = "garage"', "hostname"),
-        ('[wifi]\nssid = "éééééééééééééééééé"', "32 bytes"),
-        ('colour = "red"', "colour"),
-        ("hostname = “garage”", "can't be read"),
-    ],
-)
-def test_what_is_wrong_is_told(text: str, told: str) -> None:
-    with pytest.raises(Problem, match=told):
-        settings.parse(text.encode())
+def test_a_bad_line_is_reported_and_the_rest_is_applied(tmp_path: Path) -> None:
+    for directory in ("etc/ssh", "etc/wpa_supplicant"):
+        (tmp_path / directory).mkdir(parents=True)
+    file, problem = tmp_path / "garage-lite.toml", tmp_path / "garage-lite-problem.txt"
+    file.write_text(ALL.replace("7KQ2-9MXV", "HOUSE123"))
+    applied, _ = settings.apply_card(tmp_path, tmp_path)
+    assert applied.wifi is not None and (tmp_path / "etc/hostname").read_text() == "garage-2\n"
+    for _ in range(2):  # The report is still true after the next start.
+        assert "Line 2: setup_code" in problem.read_text()
+        assert "HOUSE123" in file.read_text().splitlines()[1]
+        assert "quoted" not in file.read_text() + problem.read_text()
+        assert settings.apply_card(tmp_path, tmp_path)[0] == Settings()
+    file.write_text('hostname = "NAS"')
+    settings.apply_card(tmp_path, tmp_path)
+    assert file.read_text() == settings.TEMPLATE.read_text() and not problem.exists()
 
 
-def test_a_file_in_another_encoding_is_told() -> None:
-    with pytest.raises(Problem, match="UTF-8"):
-        settings.parse('[wifi]\nssid = "Café"'.encode("latin-1"))
+def test_the_installed_settings_program_has_all_that_it_imports(tmp_path: Path) -> None:
+    install_settings(tmp_path)
+    home = (tmp_path / "usr/local/sbin/garage-lite-settings").resolve().parent
+    code = "import settings as s; print(s.parse(s.TEMPLATE.read_bytes()).problems)"
+    run = subprocess.run([sys.executable, "-ES", "-c", code], cwd=home, capture_output=True)
+    assert (run.stdout, run.stderr) == (b"[]\n", b"")
 
 
 def test_the_network_key_is_the_one_of_the_standard() -> None:
@@ -90,7 +88,7 @@ def test_the_network_key_is_the_one_of_the_standard() -> None:
 @pytest.mark.timeout(120)
 def test_settings_survive_a_power_cut(tmp_path: Path) -> None:
     """They are taken off the card right after."""
-    found = settings.parse(ALL.encode())._replace(setup_code="")
+    found = settings.parse(ALL.encode()).settings._replace(setup_code="")
     with power.disk(tmp_path / "disk.img", tmp_path / "disk", 64) as box:
         for directory in ("etc/ssh", "etc/wpa_supplicant"):
             (box.directory / directory).mkdir(parents=True)

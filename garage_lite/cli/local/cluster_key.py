@@ -16,7 +16,8 @@ from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, MARK, unseal
+from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
 
 
 async def list_keys(context: Context, api: Api) -> int:
@@ -65,11 +66,11 @@ def _read_keys(context: Context, path: str) -> ClusterKeys:
     else:
         try:
             with open(path, "rb") as file:
-                content = file.read(KIT_CHARS_MAX + 1)
+                content = file.read(2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
         except OSError as error:
             raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
-        text = content.decode(errors="replace")
-        if f"\n{MARK}" in text:
+        text, _ = decode_or_guess(content)
+        if is_kit(text):
             keys = ClusterKeys(unseal(text, read_phrase(context)).cluster_keys)
         else:
             keys = decode_key_file(content, path).keys

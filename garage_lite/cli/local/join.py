@@ -20,7 +20,7 @@ from garage_lite.system import SystemEntropy
 def join(context: Context) -> None:
     """Join the cluster. The result is durable on return. Raises GarageLiteError with a user-facing
     message."""
-    invitation = decode(context.values["string"])
+    invitation = decode("\n".join(context.values["string"]))
     if context.flags.volume and find_config_file(context.flags) is None:
         prepare_volume(os.path.abspath(context.flags.volume))
     with locked(context.config.metadata_dir):

@@ -19,6 +19,7 @@ from garage_lite.cli.shell.terminal import printable
 from garage_lite.config import Config
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.text.normalize import decode_or_guess
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN
 
@@ -61,9 +62,9 @@ def restore(context: Context) -> None:
     terminal."""
     path = Path(context.values["file"])
     try:
-        with path.open(encoding="utf-8") as file:
-            text = file.read(KIT_CHARS_MAX + 1)
-    except (OSError, UnicodeDecodeError) as error:
+        with path.open("rb") as file:
+            text, _ = decode_or_guess(file.read(2 * KIT_CHARS_MAX + 4))  # UTF-16 needs two bytes
+    except OSError as error:
         raise CommandFailed(f"Can't read {path}: {error}") from error
     kit = unseal(text, read_phrase(context))
     config = context.config

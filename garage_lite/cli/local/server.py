@@ -10,6 +10,7 @@ from garage_lite.config import Config, embedded, find_config_file
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import StartupError
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
+from garage_lite.core.text.normalize import trim
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.system import SystemEntropy
 
@@ -85,7 +86,7 @@ def _defaults(context: Context) -> tuple[tuple[str, str] | None, str | None]:
 
 
 def _variable(context: Context, name: str, wanted_by: str) -> str:
-    value = context.environ.get(name)
+    value = trim(context.environ.get(name, ""))
     if not value:
         raise CommandFailed(f"{wanted_by} needs the environment variable {name}")
     return value

@@ -16,7 +16,8 @@ from garage_lite.config.volume import CONFIG_NAME, foreign_names, prepare_volume
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import ConfigError, InvalidArgument
 from garage_lite.core.store.catalog.names import check_access_key, weak_key_warning
-from garage_lite.core.wire.address import TcpAddress, parse_tcp_address
+from garage_lite.core.text.normalize import trim
+from garage_lite.core.wire.address import TcpAddress, parse_tcp_address, without_scheme
 from garage_lite.server.default_bucket import SetUp
 from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
 from garage_lite.system import SystemEntropy
@@ -106,7 +107,7 @@ def _address(context: Context, option: str) -> TcpAddress | None:
     if text is None:
         return None
     try:
-        return parse_tcp_address(f"[::]{text}" if text.startswith(":") else text)
+        return parse_tcp_address(f"[::]{text}" if text.startswith(":") else without_scheme(text))
     except ValueError as error:
         raise CommandFailed(f"{option}: {error}") from error
 
@@ -131,4 +132,4 @@ def _variable(environ: Mapping[str, str], name: str) -> str | None:
     """As in MinIO, the file takes precedence, and a bare file name is one of Docker's secrets."""
     if file := environ.get(f"{name}_FILE"):
         return read_secret(os.path.join("/run/secrets", file), allow_world_readable=True)
-    return environ.get(name) or None
+    return trim(environ.get(name, "")) or None

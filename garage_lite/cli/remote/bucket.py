@@ -23,7 +23,7 @@ from garage_lite.cli.shell.tables import (
     print_table,
     short_id,
 )
-from garage_lite.units import parse_duration_ms, parse_size
+from garage_lite.units import parse_count, parse_duration_ms, parse_size
 
 
 def print_bucket(bucket: dict[str, Any]) -> None:
@@ -369,14 +369,12 @@ async def set_quotas(context: Context, api: Api) -> None:
 
 
 def _limit(text: str, kind: str) -> int | None:
-    if text == "none":
+    if text.strip().lower() in ("none", "off", "unlimited"):
         return None
     try:
         if kind == "size":
             return parse_size(text)
-        if not (text.isascii() and text.isdigit()):
-            raise ValueError(f"{text!r} is not a whole number")
-        return int(text)
+        return parse_count(text)
     except ValueError as error:
         prefix = "Invalid size specified" if kind == "size" else "Invalid number"
         raise CommandFailed(f"{prefix}: {error}") from error

@@ -10,6 +10,7 @@ from typing import Any, Final
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error, printable
+from garage_lite.core.text.normalize import decode_or_guess, trim, unquote
 
 _FILE_BYTES_MAX: Final = 60_000
 _POLL_SECONDS: Final = 0.5
@@ -57,20 +58,19 @@ def _read(path: str) -> str:
         raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
     if len(content) > _FILE_BYTES_MAX:
         raise CommandFailed(f"{path} is larger than {_FILE_BYTES_MAX} bytes.")
-    return content.decode("utf-8-sig", "replace")
+    return decode_or_guess(content)[0]
 
 
 def parse_credentials(text: str) -> dict[str, str]:
     """Parse `NAME=value` lines, as written for a shell or for Docker. Raises CommandFailed."""
     found = {}
-    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+    for number, line in enumerate(map(trim, text.splitlines()), 1):
         if not line or line.startswith("#"):
             continue
         name, equals, value = (part.strip() for part in line.removeprefix("export ").partition("="))
         if not equals or not name.isidentifier() or not name.isupper():
             raise CommandFailed(f"Line {number} of the credentials is not of the form NAME=value.")
-        is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
-        found[name] = value[1:-1] if is_quoted else value
+        found[name] = unquote(value)
     return found
 
 

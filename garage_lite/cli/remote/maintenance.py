@@ -16,6 +16,8 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.documents import json_problem, repair_json
+from garage_lite.core.text.normalize import decode_text
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 
@@ -324,12 +326,12 @@ async def compact(context: Context, api: Api) -> None:
 async def json_api(context: Context, api: Api) -> None:
     """Call an Admin API operation and print its JSON response to stdout."""
     text = context.values["json"]
-    if text == "-":
-        text = sys.stdin.read()
     try:
-        parameters = {} if text is None else json.loads(text)
+        if text == "-":
+            text = decode_text(sys.stdin.buffer.read())
+        parameters = {} if text is None else json.loads(repair_json(text))
     except ValueError as error:
-        raise CommandFailed(f"the parameters are not valid JSON: {error}") from error
+        raise CommandFailed(f"the parameters are not valid JSON: {json_problem(error)}") from error
     response = await api.call(context.values["endpoint"], parameters, named=False, verbatim=True)
     text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

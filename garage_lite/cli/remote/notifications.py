@@ -9,6 +9,7 @@ from typing import Any, Final
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import print_error, printable
+from garage_lite.core.text.normalize import decode_or_guess, trim
 
 _EVENTS: Final = {
     "created": "s3:ObjectCreated:*",
@@ -40,7 +41,7 @@ async def set_target(context: Context, api: Api) -> None:
 def _read_token(path: str) -> str:
     try:
         with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
-            token = file.read(_TOKEN_FILE_BYTES_MAX).decode("utf-8-sig", "replace").strip()
+            token = trim(decode_or_guess(file.read(_TOKEN_FILE_BYTES_MAX))[0])
     except OSError as error:
         raise CommandFailed(f"Can't read the token from {path}: {error.strerror}") from error
     if not token:

@@ -8,11 +8,13 @@ Garage, `-h` means the host before the command, and help after the command's fir
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option, Positional
 from garage_lite.cli.shell.usage import overview, usage, usage_line
+from garage_lite.core.text.normalize import DASHES, SPACES, plain
 
 Values = dict[str, Any]
 
@@ -74,7 +76,7 @@ class _Reader:
     def word(self, commands: Commands, path: tuple[str, ...]) -> str:
         """Return the next word of the command's name, consuming any global options before it."""
         while not self._done:
-            argument = self._take()
+            argument = self._take_word({n: o for o in self._globals for n in o.names})
             if argument == "help":
                 raise HelpRequested(self._help(path, commands))
             if argument == "--help" or (argument == "-h" and path):
@@ -82,7 +84,10 @@ class _Reader:
             if argument in ("--version", "-V"):
                 raise VersionRequested
             if not argument.startswith("-") or argument == "-":
-                return argument
+                # A no-break space in a pasted command does not separate words in the shell.
+                first, *rest = re.split(f"[{SPACES}]+", argument.strip(SPACES))
+                self._arguments[self._at : self._at] = rest
+                return plain(first)
             self._option(argument, {n: o for o in self._globals for n in o.names})
         raise HelpRequested(overview(path, commands, self._globals), explicit=False)
 
@@ -102,7 +107,7 @@ class _Reader:
         known |= {name: option for option in command.options for name in option.names}
         words: list[str] = []
         while not self._done:
-            argument = self._take()
+            argument = self._take_word(known)
             if argument == "--":
                 words += self._arguments[self._at :]
                 break
@@ -131,6 +136,16 @@ class _Reader:
     def _take(self) -> str:
         self._at += 1
         return self._arguments[self._at - 1]
+
+    def _take_word(self, known: Mapping[str, Option]) -> str:
+        """Take an argument, and restore the hyphens of an option that a word processor changed."""
+        argument = self._take()
+        match = re.fullmatch(rf"[-{DASHES}]{{1,2}}([-\w{DASHES}]+)(=.*)?", argument, re.DOTALL)
+        if match is None or argument.isascii():
+            return argument
+        name = plain(match[1])
+        name = f"-{name}" if len(name) == 1 else f"--{name}"
+        return name + (match[2] or "") if name in known or name == "--help" else argument
 
     def _read_more_values(self, option: Option) -> None:
         """Consume further values of a multi-valued option (`assign NODE -t a b`).

@@ -8,13 +8,22 @@ from __future__ import annotations
 import asyncio
 import importlib
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
+from garage_lite.cli.shell.command import Option, Positional
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.terminal import print_error
+from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import GarageLiteError
+
+
+def expand_paths(values: Values, arguments: Iterable[Option | Positional]) -> None:
+    """Expand `~` in file names. A shell does not do so in `--option=~/file` or inside quotes."""
+    for argument in arguments:
+        if argument.kind == "file" and isinstance(values.get(argument.field), str):
+            values[argument.field] = typed_path(values[argument.field])
 
 
 def run(target: str, values: Values, environ: Mapping[str, str]) -> int:

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from garage_lite.core.text.normalize import plain, unquote
 from garage_lite.units import parse_duration_ms
 
 _EXAMPLES: Final = '"2026-01-31 18:30", "2026-01-31T17:30:00Z", "yesterday 18:30" or "2 hours ago"'
@@ -26,7 +27,7 @@ class _Unclear(ValueError):
 def parse_time(text: str, now: datetime) -> datetime:
     """Return the time that `text` names, with a zone. Raises ValueError with a user-facing
     message."""
-    words = " ".join(text.split())
+    words = " ".join(plain(unquote(text)).split())
     try:
         if re.fullmatch(r"@\d+(\.\d+)?", words, re.ASCII):
             return datetime.fromtimestamp(float(words[1:]), UTC)

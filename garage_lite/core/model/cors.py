@@ -26,6 +26,9 @@ METHODS: Final = frozenset(
 
 _TOKEN: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", re.ASCII).fullmatch
 """Matches a header name (RFC 9110, section 5.6.2), which may contain `*`."""
+_TYPED_ORIGIN: Final = re.compile(
+    r"(?:([a-z][a-z0-9+.-]*)://)?([^/?#@]+)(?:[/?#].*)?", re.ASCII
+).fullmatch
 
 HeaderList = list[tuple[str, str]]
 
@@ -124,7 +127,7 @@ def allowed(
     names = requested_headers or []
     for rule in document["rules"]:
         if (
-            any(_matches(pattern, origin) for pattern in rule["origins"])
+            any(_matches_origin(pattern, origin) for pattern in rule["origins"])
             and ("*" in rule["methods"] or method in rule["methods"])
             and _allows_all(rule.get("headers", []), names)
         ):
@@ -175,6 +178,25 @@ def _allows_all(patterns: list[str], names: list[str]) -> bool:
         _TOKEN(name) is not None and any(_matches(pattern, name) for pattern in lower)
         for name in names
     )
+
+
+def _matches_origin(pattern: str, origin: str) -> bool:
+    """Match an origin against a pattern as written, or as a browser would send that address: in
+    lower case, with a scheme (HTTPS if there is none), and without a path or a default port.
+
+    Patterns are stored as written, because tools compare them with what they sent.
+    """
+    if _matches(pattern, origin):
+        return True
+    lower = pattern.lower()
+    if "*" not in lower and origin.rpartition("/")[2] not in lower:
+        return False
+    typed = _TYPED_ORIGIN(lower)
+    if typed is None:
+        return False
+    scheme = typed[1] or "https"
+    host = typed[2].removesuffix({"http": ":80", "https": ":443"}.get(scheme, ""))
+    return host != "*" and _matches(f"{scheme}://{host}", origin)
 
 
 def _matches(pattern: str, text: str) -> bool:

@@ -1,4 +1,10 @@
-"""Formatting of the English texts that users read.
+"""Reads text as people type, paste and save it, and formats messages. No I/O.
 
-plurals     a count with its noun
+The images carry a copy of this package for the card's settings, so it imports only itself and the
+standard library.
+
+    normalize   encodings, invisible characters, typographic punctuation and mail quoting
+    documents   TOML and JSON that an editor or a web page has altered
+    card        garage-lite.toml on the memory card
+    plurals     a count with its noun
 """

@@ -7,9 +7,11 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.text.normalize import plain, unquote
 
 
 @dataclass(frozen=True)
@@ -44,8 +46,15 @@ class Peer:
         return f"{self.node.hex()}@{self.address}"
 
 
+def without_scheme(text: str) -> str:
+    """Return the `host:port` of a typed address, which may be written as an http:// URL."""
+    return re.sub(r"(?i)^(?:http|tcp)://([^/]*)/?$", r"\1", plain(text))
+
+
 def parse_tcp_address(text: str) -> TcpAddress:
     """Parse `host:port` or `[ipv6]:port`. Raises ValueError with a user-facing message."""
+    if "://" in text:
+        raise ValueError(f"{text!r} is a URL; expected only host:port, for example [::]:3901")
     host, colon, port = text.rpartition(":")
     if not colon or not host:
         raise ValueError(
@@ -73,7 +82,8 @@ def parse_address(text: str) -> Address:
 
 def parse_peer(text: str) -> Peer:
     """Parse `<64 hex digits>@<address>`. Raises ValueError with a user-facing message."""
-    name, at, address = text.partition("@")
+    pasted = re.sub(r"^[^@]*\bnode\s+connect\s", "", unquote(text))
+    name, at, address = unquote(pasted).partition("@")
     if not at:
         raise ValueError(f"{text!r} is not a valid peer; expected <64 hex digits>@<host>:<port>")
     try:
@@ -82,4 +92,4 @@ def parse_peer(text: str) -> Peer:
         node = b""
     if len(node) != NODE_ID_BYTES:
         raise ValueError(f"{text!r}: a node id must be 64 hexadecimal digits")
-    return Peer(NodeId(node), parse_address(address))
+    return Peer(NodeId(node), parse_address(address if "/" in address else plain(address)))

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
@@ -67,7 +68,7 @@ def _access(fields: AdminFields) -> SourceAccess:
         fields.optional_text(name) or ""
         for name in ("region", "caCertificate", "garageAdminUrl", "garageAdminToken")
     )
-    return SourceAccess(*(text.strip() for text in (*required, *optional)))
+    return SourceAccess(*(trim(text) for text in (*required, *optional)))
 
 
 def _summary_json(service: Imports, record: ImportRecord) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from aiohttp import web
 
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.metrics import RequestMetrics
+from garage_lite.core.text.documents import json_problem
 from garage_lite.core.tracing import Tracer
 from garage_lite.web.admin import manual, openapi
 from garage_lite.web.admin.domain_check import check_domain
@@ -332,7 +333,7 @@ def _parse_json(body: bytes) -> Any:
     try:
         return json.loads(body, parse_constant=_reject_constant)
     except (ValueError, RecursionError) as error:
-        raise bad_request(f"the body is not valid JSON: {error}") from error
+        raise bad_request(f"the body is not valid JSON: {json_problem(error)}") from error
 
 
 def _reject_constant(name: str) -> Any:

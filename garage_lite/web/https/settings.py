@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import BadRequest
+from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.web.https.providers import PROVIDERS
 
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
@@ -83,7 +84,9 @@ def is_domain(name: str) -> bool:
 
 def parse_domain(text: str) -> str:
     """Return the domain in lower-case ASCII. A pasted URL is accepted too. Raises BadRequest."""
-    name = re.sub(r"^https?://", "", text.strip().lower()).removesuffix("/").removesuffix(".")
+    name = (
+        re.sub(r"^https?://", "", plain(unquote(text)).lower()).removesuffix("/").removesuffix(".")
+    )
     if name.startswith("*."):
         raise BadRequest(f"Enter the domain without `*.`. The challenge {DNS_01} adds a wildcard.")
     name = ascii_name(name)
@@ -124,7 +127,7 @@ def _is_address(text: str) -> bool:
 
 
 def _directory_url(text: str) -> str:
-    url = text.strip() or LETS_ENCRYPT
+    url = plain(text) or LETS_ENCRYPT
     try:
         parts = urlsplit(url)
         host = parts.hostname or ""
@@ -146,7 +149,7 @@ def _with_provider(settings: HttpsSettings) -> HttpsSettings:
             f" {', '.join(PROVIDERS)}."
         )
     allowed = (*provider.required, *provider.optional)
-    values = {name: value.strip() for name, value in settings.dns_credentials.items()}
+    values = {name: trim(value) for name, value in settings.dns_credentials.items()}
     for name, value in values.items():
         if name not in allowed:
             raise BadRequest(
@@ -159,7 +162,7 @@ def _with_provider(settings: HttpsSettings) -> HttpsSettings:
         raise BadRequest(f"{code} needs {', '.join(missing)}.")
     if not values:
         raise BadRequest(f"{code} needs {' or '.join(provider.optional[:-1])}.")
-    resolver = _resolver(settings.dns_resolver.strip())
+    resolver = _resolver(plain(settings.dns_resolver))
     return replace(settings, dns_provider=code, dns_credentials=values, dns_resolver=resolver)
 
 

@@ -22,6 +22,8 @@ from garage_lite.core.model.access.conditions import (
 )
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.wildcard import Patterns
+from garage_lite.core.text.documents import json_problem, repair_json
+from garage_lite.core.text.normalize import TextError, decode_text
 
 ARN: Final = "arn:aws:s3:::"
 _IAM_ARN: Final = "arn:aws:iam::"
@@ -43,9 +45,11 @@ def policy_text(body: bytes) -> str:
     if len(body) > BUCKET_POLICY_BYTES_MAX:
         raise too_large()
     try:
-        text = body.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        raise MalformedPolicy(f"Policies must be UTF-8: byte {error.start} is invalid") from None
+        text = repair_json(decode_text(body, keep_line_ends=True))
+    except TextError as error:
+        raise MalformedPolicy(f"Policies must be UTF-8: {error}") from None
+    if len(text.encode()) > BUCKET_POLICY_BYTES_MAX:
+        raise too_large()
     depth, quoted, escaped = 0, False, False
     for position, character in enumerate(text):
         if quoted:
@@ -93,10 +97,7 @@ def parse_policy(text: str, bucket_names: Collection[str] | None = None) -> Poli
 
 
 def _invalid_json(error: json.JSONDecodeError) -> MalformedPolicy:
-    return MalformedPolicy(
-        f"Policies must be valid JSON: {error.msg.removesuffix(' at')}"
-        f" at line {error.lineno}, column {error.colno}"
-    )
+    return MalformedPolicy(f"Policies must be valid JSON: {json_problem(error)}")
 
 
 def unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -9,20 +9,25 @@ Anyone who has the text can join. The secret yields the network key (`network_ke
 that only the inviting node accepts. That handshake also authenticates the inviting node's key, so a
 man in the middle needs both the secret and that key.
 
-Parsing ignores case, spaces and dashes, and reads O as 0, and I and L as 1. The expiry is
-informational, and only the inviting node enforces it. This module does no I/O.
+Parsing ignores case, spaces, dashes, mail quoting and the text around the string, such as a
+command. It reads O as 0, and I and L as 1. The expiry is informational, and only the inviting node
+enforces it. This module does no I/O.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Any, Final
 
 import msgpack
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.text.normalize import compact, without_mail_quoting
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX, read_address
@@ -33,6 +38,9 @@ SECRET_BYTES: Final = 16
 NAME_BYTES_MAX: Final = 64
 TEXT_CHARS_MAX: Final = 4096
 """Enough for eight addresses with host names of maximum length."""
+_START: Final = re.compile(r"(?<![0-9A-Z])GL[1IL](?=[0-9A-Z]{20}|[0-9A-Z]{0,20}[\s-]*[0-9])")
+_PASTED_CHARS_MAX: Final = 4 * TEXT_CHARS_MAX
+_CANDIDATES_MAX: Final = 32
 _VERSION: Final = 1
 _CHECKSUM_BYTES: Final = 4
 _DIGITS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
@@ -102,13 +110,39 @@ def encode(invitation: Invitation) -> str:
 
 
 def decode(text: str) -> Invitation:
-    """Parse a join string. Raises InvalidArgument with a user-facing message if it is invalid."""
-    compact = "".join(text.split()).replace("-", "").upper()
-    if not compact.startswith(_PREFIXES):
+    """Parse the join string in a pasted text. Raises InvalidArgument with a user-facing message if
+    there is no valid one, or more than one."""
+    cleaned = without_mail_quoting(text[:_PASTED_CHARS_MAX]).upper()
+    found: dict[Invitation, None] = {}
+    errors: list[InvalidArgument] = []
+    for candidate in [*islice(_candidates(cleaned), _CANDIDATES_MAX), cleaned]:
+        try:
+            found[_decode_exact(compact(candidate))] = None
+        except InvalidArgument as error:
+            errors.append(error)
+    if len(found) > 1:
+        raise InvalidArgument("The text contains several join strings. Paste only one.")
+    if not found:
+        raise errors[-1 if compact(cleaned).startswith(_PREFIXES) and "\n" not in cleaned else 0]
+    return next(iter(found))
+
+
+def _candidates(text: str) -> Iterator[str]:
+    """Yield the parts of a text that may be a join string. Mail wraps lines, so only the checksum
+    shows where one ends."""
+    for start in _START.finditer(text):
+        run = re.split(r"[^0-9A-Z\s-]", text[start.start() :], maxsplit=1)[0]
+        yield run.split()[0]
+        for end in islice(re.finditer(r"(?<=\S)\s*(\n|\Z)", run), _CANDIDATES_MAX // 2):
+            yield run[: end.start()]
+
+
+def _decode_exact(code: str) -> Invitation:
+    if not code.startswith(_PREFIXES):
         raise InvalidArgument("This is not a join string: it does not begin with GL1.")
-    if len(compact) > TEXT_CHARS_MAX:
+    if len(code) > TEXT_CHARS_MAX:
         raise InvalidArgument("This is not a join string: it is too long.")
-    raw = _from_base32(compact[len(PREFIX) :])
+    raw = _from_base32(code[len(PREFIX) :])
     body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
     if _checksum(body) != check:
         raise InvalidArgument("The join string has a typo or is incomplete.")

@@ -27,6 +27,7 @@ from nacl.secret import SecretBox
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
+from garage_lite.core.text.normalize import without_mail_quoting
 from garage_lite.core.wire.pairing.wordlist import normalize_phrase
 
 MARK: Final = "GLK1"
@@ -123,9 +124,18 @@ def unseal(text: str, phrase: str) -> RecoveryKit:
     return RecoveryKit(**known, copies=copies if isinstance(copies, int) else 0, cluster_keys=keys)
 
 
+def is_kit(text: str) -> bool:
+    """Return whether the text is meant to be a kit, intact or not."""
+    return f"\n{MARK}" in _unquoted(text)
+
+
+def _unquoted(text: str) -> str:
+    return "\n" + without_mail_quoting(text[: KIT_CHARS_MAX + 1])
+
+
 def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:
     """Parse a kit file into salt, passes, KiB and the sealed box. Raises InvalidArgument."""
-    _, mark, rest = text[: KIT_CHARS_MAX + 1].partition(f"\n{MARK}")
+    _, mark, rest = _unquoted(text).partition(f"\n{MARK}")
     if not mark or len(text) > KIT_CHARS_MAX:
         raise InvalidArgument("This is not a Garage Lite recovery kit.")
     try:

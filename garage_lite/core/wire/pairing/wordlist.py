@@ -15,6 +15,8 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from garage_lite.core.text.normalize import plain, unquote
+
 CONSONANTS: Final = "bdfgklmnprstvz"
 VOWELS: Final = "aiou"
 _SYLLABLES: Final = [consonant + vowel for consonant in CONSONANTS for vowel in VOWELS]
@@ -44,7 +46,7 @@ def new_phrase(random: Callable[[int], bytes], words: int = PHRASE_WORDS) -> str
 
 def normalize_phrase(text: str) -> str:
     """Return a typed phrase in canonical form, ignoring case, dashes and spacing."""
-    letters = re.sub(r"[\s\-_.,]+", "", text.lower())
+    letters = re.sub(r"[\s\-_.,;]+", "", plain(unquote(text)).lower())
     return " ".join(letters[at : at + 4] for at in range(0, len(letters), 4))
 
 

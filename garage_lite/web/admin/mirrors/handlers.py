@@ -7,6 +7,7 @@ from urllib.parse import unquote
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
+from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
@@ -49,7 +50,7 @@ def _endpoint_options(fields: AdminFields) -> dict[str, str]:
         raise bad_request("Give both accessKeyId and secretAccessKey.")
     if "PRIVATE KEY" in given.get("ca_pem", ""):
         raise bad_request("The CA certificate must not contain a private key.")
-    return {name: value.strip() for name, value in given.items()}
+    return {name: trim(value) for name, value in given.items()}
 
 
 class Handlers:

@@ -19,6 +19,7 @@ from garage_lite.core.model.notifications.rules import (
     target_of,
 )
 from garage_lite.core.store.notifications import bucket_name
+from garage_lite.core.text.normalize import trim
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.health.webhook import NotSent
@@ -38,8 +39,8 @@ async def list_targets(context: AdminContext, fields: AdminFields) -> Any:
 
 async def set_target(context: AdminContext, fields: AdminFields) -> Any:
     """Create a target, or replace its URL and token. An old token never goes to a new URL."""
-    name, url = fields.text("name"), fields.text("url").strip()
-    token = (fields.optional_text("token") or "").strip().removeprefix("Bearer ").strip()
+    name, url = fields.text("name"), trim(fields.text("url"))
+    token = trim(fields.optional_text("token") or "").removeprefix("Bearer ").strip()
     fields.end()
     if not TARGET_NAME.fullmatch(name):
         raise bad_request(

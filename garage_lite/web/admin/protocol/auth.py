@@ -16,6 +16,7 @@ from typing import Final
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.admin_tokens import AdminTokens
+from garage_lite.core.text.normalize import unquote
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
 from garage_lite.web.admin.protocol.rate_limit import TokenRateLimiter
 
@@ -52,8 +53,11 @@ class TokenAuthorizer:
         self.metrics_open = metrics_token is None and not metrics_require_token
         self._clock = clock
         configured = {_ADMIN_TOKEN: admin_token, _METRICS_TOKEN: metrics_token}
+        # A token counts as written, and without a byte order mark or the quotes of an env file.
         self._configured = {
-            name: _digest(text.strip()) for name, text in configured.items() if text is not None
+            name: (_digest(text.strip()), _digest(unquote(text) or text.strip()))
+            for name, text in configured.items()
+            if text is not None
         }
         self._rate_limiter = TokenRateLimiter()
 
@@ -67,8 +71,9 @@ class TokenAuthorizer:
         time."""
         given, found = _digest(text), None
         for name in reversed(self._configured):
-            if hmac.compare_digest(given, self._configured[name]):
-                found = name
+            for digest in self._configured[name]:
+                if hmac.compare_digest(given, digest):
+                    found = name
         return found
 
     async def check(self, headers: Sequence[str], operation: str, address: str | None) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, TypeVar
 
+from garage_lite.core.text.normalize import plain
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
 
 T = TypeVar("T")
@@ -146,7 +147,7 @@ def parse_date_ms(text: str) -> int:
     """Parse a date into milliseconds since the Unix epoch. Raises AdminError unless `text` is a
     date with a time zone."""
     try:
-        when = datetime.fromisoformat(text)
+        when = datetime.fromisoformat(plain(text).upper())
     except ValueError:
         when = None
     if when is None or when.tzinfo is None:

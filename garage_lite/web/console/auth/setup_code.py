@@ -10,10 +10,11 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.normalize import compact
 
 DIGITS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 LENGTH: Final = 8
-_LOOKALIKES: Final = str.maketrans("OIL", "011", "- \t")
+_LOOKALIKES: Final = str.maketrans("OIL", "011")
 
 
 def new_code(entropy: Entropy) -> str:
@@ -23,7 +24,7 @@ def new_code(entropy: Entropy) -> str:
 
 def normalize_code(text: str) -> str:
     """Return a code in the format of `new_code`, or "" if `text` is not a valid code."""
-    code = text.upper().translate(_LOOKALIKES)
+    code = compact(text).translate(_LOOKALIKES)
     if len(code) != LENGTH or not set(code) <= set(DIGITS):
         return ""
     return f"{code[:4]}-{code[4:]}"

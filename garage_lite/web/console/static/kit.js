@@ -8,7 +8,10 @@ input.type = "file";
 input.accept = ".txt,text/plain";
 input.setAttribute("aria-label", t("cluster.kit_file"));
 input.addEventListener("change", async () => {
-  if (input.files[0]) area.value = await input.files[0].text();
+  if (!input.files[0]) return;
+  const bytes = new Uint8Array(await input.files[0].arrayBuffer());
+  const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]] ?? "utf-8";
+  area.value = new TextDecoder(encoding).decode(bytes);
 });
 area.before(input);
 area.form.addEventListener("submit", () => {

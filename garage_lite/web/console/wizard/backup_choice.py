@@ -10,6 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import FoundBackup, Machine
@@ -67,7 +68,7 @@ async def choose(
     ctx: RequestContext, progress: WizardProgress, machine: Machine
 ) -> web.StreamResponse:
     fields = await ctx.form()
-    choice, folder = fields.get("backup", OTHER), fields.get("folder", "").strip()
+    choice, folder = fields.get("backup", OTHER), unquote(fields.get("folder", ""))
     try:
         if choice == OTHER:
             if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":

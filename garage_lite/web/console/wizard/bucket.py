@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.text.normalize import plain
 from garage_lite.web.admin.handlers.protection.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
@@ -53,7 +54,7 @@ async def make(
     purpose = fields.get("purpose", "")
     if purpose not in PURPOSES:
         purpose = "other"
-    name = fields.get("bucket", "").strip().lower() or PURPOSES[purpose]
+    name = plain(fields.get("bucket", "")).lower() or PURPOSES[purpose]
     if name == progress.drafts.get("bucket"):
         return see_other(progress.page())
     encrypt, vault = "encrypt" in fields, purpose == "backups" and "vault" in fields

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.wire.pairing.invitation import decode
+from garage_lite.core.wire.pairing.invitation import decode, encode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine, SetupPlan
@@ -48,9 +48,9 @@ async def choose(
     if cluster != JOIN:
         await progress.save_drafts(cluster=NEW, join="")
         return see_other(progress.page())
-    text = "".join(fields.get("join", "").split())
+    text = fields.get("join", "")
     try:
-        decode(text)
+        text = encode(decode(text))
     except GarageLiteError as error:
         wrong = ctx.t("cluster.unreadable", why=error.message)
         return _page(ctx, JOIN, text, wrong_join=wrong)

@@ -12,6 +12,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import DataLocation, Machine
@@ -167,7 +168,7 @@ def place_choices(
 def chosen_place(fields: Mapping[str, str]) -> str:
     """Return the disk or folder that was chosen among `place_choices`."""
     place = fields.get("place", "")
-    return fields.get("folder", "").strip().rstrip("/") if place == OTHER else place
+    return unquote(fields.get("folder", "")).rstrip("/") if place == OTHER else place
 
 
 def is_folder(path: str) -> bool:

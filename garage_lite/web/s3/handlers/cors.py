@@ -17,6 +17,7 @@ from garage_lite.core.model.cors import (
     requested,
     response_headers,
 )
+from garage_lite.core.text.normalize import plain
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
@@ -64,7 +65,7 @@ def _rule(element: Element) -> CorsRule:
     discard_empty(element, ["AllowedHeader", "ExposeHeader", "MaxAgeSeconds"])
     check_children(element, _ELEMENTS, _LISTS)
     rule: CorsRule = {
-        "origins": texts(element, "AllowedOrigin"),
+        "origins": [plain(each) for each in texts(element, "AllowedOrigin")],
         "methods": [method.upper() for method in texts(element, "AllowedMethod")],
     }
     if not rule["origins"] or not rule["methods"]:

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.normalize import trim
 
 ADDRESSING_STYLES: Final = ("auto", "path", "virtual")
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -76,7 +77,7 @@ def split_url(text: str) -> tuple[str, str]:
     The scheme defaults to https. Raises InvalidArgument, whose message does not repeat the text,
     since that may contain a secret.
     """
-    text = text.strip()
+    text = trim(text)
     unusable = InvalidArgument("The address must look like https://s3.example.com:9000.")
     if "@" in text:
         raise InvalidArgument("The address must not contain credentials.")

@@ -69,7 +69,7 @@ def test_conditions(operator, key, values, found, holds):
     [
         (b'{\n "Statement": [}', "line 2, column 16"),
         (b"[" * 100, "Nested too deeply at line 1, column 17"),
-        (b'{"Id": "\xff"}', "byte 8"),
+        (b'{"Id": "\xff"}', "line 1 is not UTF-8"),
         (json.dumps({"Statement": [READ, READ | {"Action": "s3:Fly"}]}).encode(), "statement 2"),
     ],
 )

@@ -8,6 +8,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.store.settings import SharedSettings
+from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
@@ -35,7 +36,7 @@ async def get_addresses(context: AdminContext, fields: AdminFields) -> Any:
 
 async def set_endpoint(context: AdminContext, fields: AdminFields) -> Any:
     """Set the S3 address of the owner's proxy for the whole cluster. An empty URL removes it."""
-    text = fields.text("url").strip()
+    text = trim(fields.text("url"))
     fields.end()
     url = parse_endpoint(text) if text else None
     await SharedSettings(context.storage.tables, context.catalog).set(PROXY_SETTING, url)

@@ -7,6 +7,7 @@ import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
+import { bucketName } from "../typed.js";
 import { html, useState } from "../view.js";
 import { Bucket } from "./bucket/bucket.js";
 import { nameOf } from "./bucket/name.js";
@@ -63,7 +64,8 @@ function Limit({ bucket }) {
 }
 
 function Create({ close, done }) {
-  const submit = async ({ name, key }) => {
+  const submit = async ({ name: typed, key }) => {
+    const name = bucketName(typed);
     const bucket = await change("CreateBucket", { globalAlias: name });
     if (!key) return go("buckets", bucket.id, "files");
     done({ id: bucket.id, name, key: await newKeyFor(bucket.id, name) });
@@ -71,7 +73,7 @@ function Create({ close, done }) {
   return html`
     <${FormDialog} title=${t("buckets.create")} action=${t("create")} close=${close} submit=${submit}>
       <${Field} label=${t("buckets.name")} hint=${t("buckets.name_hint")} name="name" required autofocus
-        minlength="3" maxlength="63" pattern="[a-z0-9][a-z0-9.\\-]+[a-z0-9]" autocapitalize="none" autocomplete="off" spellcheck=${false} />
+        autocapitalize="none" autocomplete="off" spellcheck=${false} />
       <label class="check"><input type="checkbox" name="key" checked /><span>${t("buckets.with_key")}
         <span class="hint"> ${t("buckets.with_key_hint")}</span></span></label>
     <//>`;

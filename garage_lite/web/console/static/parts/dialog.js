@@ -2,6 +2,7 @@
 // backdrop behave as users expect.
 import { errorText } from "../api.js";
 import { t } from "../texts.js";
+import { NumberInput } from "../typed.js";
 import { html, useEffect, useRef, useState } from "../view.js";
 
 /** A modal dialog. `close()` is called however the user dismisses it. */
@@ -59,7 +60,7 @@ export function Field({ label, hint, name, children, ...attributes }) {
     <div class="field">
       <label for=${id}>${label}</label>
       ${children ? children({ id, name, "aria-describedby": described })
-        : html`<input id=${id} name=${name} aria-describedby=${described} ...${attributes} />`}
+        : html`<${attributes.type === "number" ? NumberInput : "input"} id=${id} name=${name} aria-describedby=${described} ...${attributes} />`}
       ${hint && html`<p class="hint" id=${described}>${hint}</p>`}
     </div>`;
 }

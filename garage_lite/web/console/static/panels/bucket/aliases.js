@@ -3,6 +3,7 @@ import { change } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
+import { bucketName } from "../../typed.js";
 import { html } from "../../view.js";
 
 export function Aliases({ bucket, reload }) {
@@ -13,7 +14,7 @@ export function Aliases({ bucket, reload }) {
   const add = async (event) => {
     event.preventDefault();
     const form = event.target;
-    if (await set("AddBucketAlias", new FormData(form).get("alias"))) form.reset();
+    if (await set("AddBucketAlias", bucketName(new FormData(form).get("alias")))) form.reset();
   };
   const own = bucket.keys.flatMap((key) => key.bucketLocalAliases.map((name) => ({ name, key: key.name })));
   return html`

@@ -51,9 +51,8 @@ export function Role({ node, nodes, layout, close, reload }) {
 
 /** Coordinate fields, as the keyboard alternative to clicking on the map. */
 function Coordinates({ place, set }) {
-  const typed = (name) => (event) => {
-    const value = Number(event.target.value);
-    if (event.target.value !== "" && event.target.checkValidity()) set({ latitude: 0, longitude: 0, ...place, [name]: value });
+  const typed = (name) => (value) => {
+    if (value !== "") set({ latitude: 0, longitude: 0, ...place, [name]: value });
   };
   return html`<div class="grid">
     <${Field} label=${t("role.latitude")} name="latitude" type="number" min="-58" max="84" step="any" value=${place?.latitude.toFixed(2) ?? ""} onChange=${typed("latitude")} />

@@ -7,6 +7,7 @@ import { ZoneWarnings } from "../../parts/problems.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { bytes, duration, t } from "../../texts.js";
+import { NumberInput } from "../../typed.js";
 import { html, useState } from "../../view.js";
 
 /**
@@ -71,7 +72,7 @@ function ChangePreview({ preview, stored, names, layout, pending, reload, drop }
         <ul class="names">${moves.map((move) => html`<li key=${move.id}><strong>${names[move.id] ?? move.id.slice(0, 8)}</strong>
           <span>${t("staged.receives", { size: bytes(move.bytes) })}</span></li>`)}</ul>
         <div class="speed"><label for="speed">${t("staged.speed")}</label>
-          <input id="speed" type="number" min="1" max="100000" value=${speed} onInput=${(event) => event.target.value > 0 && setSpeed(Number(event.target.value))} />
+          <${NumberInput} id="speed" min="1" max="100000" step="any" defaultValue=${speed} onValue=${(value) => value && setSpeed(value)} />
           <strong>${t("staged.takes", { time: duration(seconds) })}</strong></div></div>`}
     <div class="actions">${drop}<button class="button primary" onClick=${() => setConfirming(true)}>${title}</button></div>
     ${confirming && html`<${FormDialog} title=${title} action=${t("staged.start")} close=${() => setConfirming(false)} submit=${apply}>
