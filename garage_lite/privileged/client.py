@@ -31,16 +31,20 @@ class PrivilegedClient:
         try:
             reader, writer = await asyncio.open_unix_connection(self.path, limit=RESPONSE_BYTES_MAX)
         except OSError as error:
-            raise Refused("absent", f"no caretaker at {self.path}: {error.strerror}") from error
+            raise Refused(
+                "absent", f"can't connect to the privileged helper at {self.path}: {error.strerror}"
+            ) from error
         try:
             async with asyncio.timeout(RESPONSE_SECONDS_MAX):
                 writer.write(encode_line({"verb": operation, **arguments}))
                 await writer.drain()
                 return read_response(await reader.readline())
         except TimeoutError as error:
-            raise Refused("failed", f"{operation} takes too long") from error
+            raise Refused("failed", f"{operation} timed out") from error
         except (OSError, ValueError) as error:  # ValueError: the line exceeds the limit
-            raise Refused("failed", f"the caretaker went away: {error}") from error
+            raise Refused(
+                "failed", f"the connection to the privileged helper was lost: {error}"
+            ) from error
         finally:
             writer.close()
 

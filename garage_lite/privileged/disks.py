@@ -77,7 +77,10 @@ class Disks:
         if found["ro"]:
             raise Refused("read_only", f"{name} can't be written to")
         if confirmation != name and not self._is_empty(found):
-            raise Refused("unconfirmed", f"{name} holds something; its name was not given")
+            raise Refused(
+                "unconfirmed",
+                f"{name} contains data, and erasing it was not confirmed with its name",
+            )
         log.warning("Formatting %s: %s, %d bytes", name, found["model"] or "?", found["size"])
         uuid = self.system.new_uuid()
         self.run_checked("wipefs", "--all", "--quiet", f"/dev/{name}")
@@ -100,7 +103,7 @@ class Disks:
         self._refuse_copy(found)
         path = self._mount(found["uuid"])
         if self.system.owner(path) != self.owner.uid:  # user ids differ between installations
-            log.info("Giving what is in %s to user %d", path, self.owner.uid)
+            log.info("Changing the owner of the files in %s to user %d", path, self.owner.uid)
             owner = f"{self.owner.uid}:{self.owner.gid}"
             argv = ("chown", "--recursive", "--no-dereference", owner, path)
             self.run_checked(*argv, seconds=FORMAT_SECONDS_MAX)
@@ -155,7 +158,7 @@ class Disks:
         """Return the disk if it is still present and unused. Raises Refused otherwise."""
         found = next((each for each in self.list_devices() if _id(each) == id), None)
         if found is None:
-            raise Refused("changed", f"there is no disk {id} any more")
+            raise Refused("changed", f"the disk {id} is no longer connected")
         if self._is_used(found):
             raise Refused("in_use", f"{found['name']} is in use")
         return found

@@ -44,14 +44,14 @@ class HostControl:
         if the clock is already synchronised.
         """
         if self.is_synchronised():
-            raise Refused("synchronised", "the clock is kept by time servers already")
+            raise Refused("synchronised", "the clock is already synchronized with time servers")
         # Running `date` through systemd needs no capability in this process and works while NTP is
         # enabled.
         argv = ("systemd-run", "--quiet", "--collect", "--wait", "date", f"--set=@{seconds}")
         self._run_checked(*argv)
         result = self._system.run("timedatectl", "set-ntp", "true")
         if result.status:
-            log.warning("No program here asks time servers: %s", result.stderr[-500:])
+            log.warning("No time synchronization service is available: %s", result.stderr[-500:])
 
     def wifi_interface(self) -> str:
         """Return the name of the first Wi-Fi interface, or "" if there is none."""
@@ -68,7 +68,7 @@ class HostControl:
         if not interface:
             raise Refused("no_wifi", "this box has no Wi-Fi")
         if not self._system.run("systemctl", "is-active", "--quiet", NETWORK_MANAGER_UNIT).status:
-            raise Refused("other_tool", "NetworkManager looks after the Wi-Fi of this box")
+            raise Refused("other_tool", "the Wi-Fi of this box is managed by NetworkManager")
         path = SUPPLICANT.format(interface)
         text = with_network(self._system.read(path), network, passphrase, country)
         self._system.replace(path, text, 0o600)

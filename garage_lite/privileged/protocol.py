@@ -32,7 +32,7 @@ BACKUPS: Final = "garage-lite-backups"
 
 
 class Refused(NodeError):
-    """The caretaker did not do what it was asked for."""
+    """The privileged helper could not complete the request."""
 
     def __init__(self, code: str, why: str = "") -> None:
         """`code` is a keyword for which the console has a message. `why` is the detail for the
@@ -165,9 +165,9 @@ def read_request(line: bytes) -> PrivilegedRequest:
     try:
         found = json.loads(line)
     except (ValueError, RecursionError) as error:
-        raise Refused("malformed", "no valid JSON") from error
+        raise Refused("malformed", "not valid JSON") from error
     if not isinstance(found, dict):
-        raise Refused("malformed", "no JSON object")
+        raise Refused("malformed", "not a JSON object")
     operation = found.pop("verb", None)
     validators = OPERATIONS.get(operation) if isinstance(operation, str) else None
     if validators is None:
@@ -176,7 +176,7 @@ def read_request(line: bytes) -> PrivilegedRequest:
         raise Refused("malformed", f"{operation} takes: {', '.join(validators) or 'nothing'}")
     wrong = [name for name, allowed in validators.items() if not allowed(found[name])]
     if wrong:
-        raise Refused("malformed", f"{operation}: {', '.join(wrong)} can't be that")
+        raise Refused("malformed", f"{operation}: invalid value for {', '.join(wrong)}")
     return PrivilegedRequest(str(operation), found)
 
 
@@ -194,5 +194,5 @@ def read_response(line: bytes) -> Any:
             case {"refused": str() as code, "why": str() as why}:
                 raise Refused(code, why)
     except (ValueError, RecursionError) as error:
-        raise Refused("failed", "the caretaker's answer can't be read") from error
-    raise Refused("failed", "the caretaker's answer makes no sense")
+        raise Refused("failed", "the privileged helper's response can't be read") from error
+    raise Refused("failed", "the privileged helper's response is malformed")

@@ -95,7 +95,7 @@ class PrivilegedServer:
                 try:
                     self._serve_one(client, descriptors)
                 except OSError as error:
-                    log.warning("A visitor went away: %s", error)
+                    log.warning("A client disconnected: %s", error)
                 finally:
                     for descriptor in descriptors:
                         socket.close(descriptor)

@@ -125,7 +125,7 @@ class Volumes:
     def _require(self, id: str) -> tuple[Volume, str]:
         found = [each for each in self._find() if each[0].id == id]
         if not found:
-            raise Refused("changed", f"there is no volume {id} any more")
+            raise Refused("changed", f"the volume {id} is no longer connected")
         if found[1:]:
             raise Refused("copy", f"{found[1][0].name} is a copy of {found[0][0].name}")
         return found[0]

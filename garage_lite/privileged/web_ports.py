@@ -31,7 +31,10 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
         try:
             connection.connect(service_path)
         except OSError as error:
-            raise Refused("absent", f"no caretaker at {service_path}: {error.strerror}") from error
+            raise Refused(
+                "absent",
+                f"can't connect to the privileged helper at {service_path}: {error.strerror}",
+            ) from error
         try:
             with _new_socket(host) as wanted, connection.makefile("rb") as lines:
                 request = encode_line({"verb": "bind_web_port", "port": port})
@@ -40,7 +43,7 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
                 wanted.listen()
                 return wanted.detach()
         except OSError as error:
-            raise Refused("failed", f"the caretaker did not bind it: {error}") from error
+            raise Refused("failed", f"the privileged helper did not bind it: {error}") from error
 
 
 def _new_socket(host: str) -> socket.socket:

@@ -54,7 +54,7 @@ def test_what_is_no_request(line: bytes) -> None:
     ],
 )  # fmt: skip
 def test_what_names_no_disk(disk: object) -> None:
-    with pytest.raises(Refused, match="disk can't be that"):
+    with pytest.raises(Refused, match="invalid value for disk"):
         read_request(encode_line({"verb": "format_disk", "disk": disk, "confirmation": ""}))
 
 
@@ -78,7 +78,7 @@ def test_limits_of_arguments(verb: str, asked: dict[str, object], wrong: list[ob
     assert read_request(encode_line({"verb": verb, **asked})).arguments == asked
     name = next(name for name, value in asked.items() if value != WIFI.get(name))
     for value in wrong:
-        with pytest.raises(Refused, match=f"{name} can't be that"):
+        with pytest.raises(Refused, match=f"invalid value for {name}"):
             read_request(encode_line({"verb": verb, **asked, name: value}))
 
 

@@ -78,7 +78,7 @@ def test_a_disk_from_empty_to_in_use(world: FileDisk) -> None:
     disks.format(disk.id, "")
     (disk,) = disks.all()
     assert disk.state == "ours"
-    with pytest.raises(Refused, match="its name was not given"):
+    with pytest.raises(Refused, match="not confirmed with its name"):
         disks.format(disk.id, "")
     (unit,) = world.units.values()
     assert f"What=/dev/disk/by-uuid/{world.tag('UUID')}\n" in unit

@@ -73,7 +73,7 @@ def test_inspecting_mounts_for_a_while_and_leaves_other_mounts_alone(box, volume
 def test_a_missing_or_cloned_volume_is_refused(box, volumes):
     first, second = volumes.all()
     box.unplug("sda")
-    with pytest.raises(Refused, match="any more"):
+    with pytest.raises(Refused, match="no longer connected"):
         volumes.attach(first.id)
     box.plug(SimDisk("sde", file_system="ext4", uuid="bbbb-0000"))
     with pytest.raises(Refused, match="sde1 is a copy of sdb1"):
@@ -82,7 +82,7 @@ def test_a_missing_or_cloned_volume_is_refused(box, volumes):
 
 def test_formatting_needs_the_name_of_a_disk_that_is_not_empty(box, volumes):
     (disk,) = (each for each in Disks(box, Owner(0, 0)).all() if each.name == "sdc")
-    with pytest.raises(Refused, match="its name was not given"):
+    with pytest.raises(Refused, match="not confirmed with its name"):
         volumes.format(disk.id, "")
     assert volumes.format(disk.id, "sdc").startswith(box.disks["sdc"].mounted)
     assert box.disks["sdc"].label == "garage-backup"

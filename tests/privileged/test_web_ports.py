@@ -44,7 +44,7 @@ def test_the_node_gets_a_listening_socket(service, monkeypatch):
 
 
 def test_other_ports_and_other_files_are_refused(service):
-    with pytest.raises(Refused, match="port can't be that"):
+    with pytest.raises(Refused, match="invalid value for port"):
         request_bound_socket(service, "::", 22)
     with pytest.raises(Refused, match="one socket"):
         bind_received_socket(0, [])

@@ -74,7 +74,7 @@ class AuditLog:
             text = read_whole(files, f"{directory}/{NAME}", _FILE_BYTES_MAX)
             self._entries.extend(dict(line) for line in json.loads(text or b"[]"))
         except (OSError, ValueError, TypeError) as error:
-            log.warning("The record of what was changed can't be read: %s", error)
+            log.warning("The audit log can't be read: %s", error)
 
     def entries(self) -> list[dict[str, Any]]:
         """Return the entries, newest first."""
@@ -121,7 +121,7 @@ class AuditLog:
             try:
                 await asyncio.to_thread(self._write, content)
             except OSError as error:
-                log.warning("The record of what was changed can't be written: %s", error)
+                log.warning("The audit log can't be written: %s", error)
                 return
 
     def _encoded(self) -> bytes:

@@ -70,7 +70,7 @@ async def delete(ctx: RequestContext) -> web.StreamResponse:
     if folder is not None:
         prefix = key_from(folder)
         if not prefix.endswith(b"/"):
-            raise bad_request("the name of a folder ends with a slash")
+            raise bad_request("a folder name must end with a slash")
         limit = DELETE_KEYS_MAX - len(keys)
         page = await ctx.node.s3.listing.objects(bucket.id, prefix=prefix, limit=limit)
         keys += [entry.key for entry in page.entries]
