@@ -10,5 +10,7 @@ errors into responses.
     admin/       the Admin API
     console/     the web console and its setup wizard
     i18n         translated messages, loaded from locales/
+    server_messages
+                 translations of the errors that the server words in English
     media_types  content types by file extension
 """

@@ -1,8 +1,8 @@
 """Translated messages, loaded by flat key from the JSON files in locales/.
 
 A message contains `{name}` placeholders. A message with a count has two forms, `key.one` and
-`key.other`, selected by the value `n`. The console's scripts (static/texts.js) use the same files
-and the same selection rules.
+`key.other`, selected by the value `n`. The values `why` and `reason` are messages of the server,
+and are translated too. The console's scripts (static/texts.js) use the same files and rules.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import Final
+
+from garage_lite.web.server_messages import translate_message
 
 LANGUAGES: Final = {"en": "English", "fr": "Français"}
 DIRECTORY: Final = Path(__file__).parent / "locales"
@@ -35,6 +38,8 @@ def translate(language: str, key: str, **values: object) -> str:
     known = texts(language)
     if f"{key}.other" in known:
         key += ".one" if is_singular(language, values["n"]) else ".other"
+    for name in values.keys() & {"reason", "why"}:
+        values[name] = translate_message(language, str(values[name]))
     return re.sub(r"\{(\w+)\}", lambda match: str(values[match[1]]), known[key])
 
 
@@ -72,4 +77,21 @@ def size_text(language: str, size: int) -> str:
     number = f"{value:.{digits}f}".removesuffix(".0")
     if language == "fr":
         number = number.replace(".", ",")
-    return f"{number}\u00a0{_UNITS[language][unit]}"
+    name = _UNITS[language][unit]
+    if unit == 0 and is_singular(language, size):
+        name = name.removesuffix("s")
+    return f"{number}\u00a0{name}"
+
+
+_MONTHS: Final = {
+    "en": "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec",
+    "fr": "janv. févr. mars avr. mai juin juil. août sept. oct. nov. déc.",
+}
+
+
+def time_text(language: str, unix_ms: int) -> str:
+    """Format a date and time in UTC, because the server does not know the browser's time zone."""
+    when = datetime.fromtimestamp(unix_ms // 1000, UTC)
+    month = _MONTHS[language].split()[when.month - 1]
+    day = f"{when.day} {month}" if language == "fr" else f"{month} {when.day},"
+    return f"{day} {when.year}, {when:%H:%M} UTC"

@@ -136,7 +136,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     page.get_by_role("button", name="Continue").click()
     page.get_by_role("dialog").get_by_role("button", name="Continue").click()
     expect(page.get_by_role("heading", name="Staged changes")).to_be_visible()
-    expect(page.get_by_text("becomes: cellar, 100 GB")).to_be_visible()
+    expect(page.get_by_text("will change to: cellar, 100 GB")).to_be_visible()
     assert client.ask("GET", "/v2/GetClusterLayout")["version"] == 1, "it is not applied yet"
 
 
@@ -180,8 +180,8 @@ def test_it_says_how_long_data_will_be_on_the_move(
     page.route("**/v2/GetClusterLayoutHistory", lambda route: route.fulfill(json=moves))
     page.goto(f"{node.url}/#/nodes")
     moving = page.get_by_role("status").filter(has_text="Moving data to layout 2")
-    expect(moving).to_contain_text("5,000 blocks left. About 2 hours to go.")
-    expect(page.get_by_text("On, copying: 2 hours to go")).to_be_visible()
+    expect(moving).to_contain_text("5,000 blocks left. About 2 hours left.")
+    expect(page.get_by_text("Online, syncing: 2 hours left")).to_be_visible()
 
 
 def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):
@@ -211,4 +211,4 @@ def test_no_copies_are_promised_that_are_still_being_made(
     page.goto(f"{node.url}/#/")
     said = page.get_by_role("status").filter(has_text="Running, and still copying data")
     expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
-    expect(said).to_contain_text("only once every node is on and has all its copies. 3 copies")
+    expect(said).to_contain_text("only once every node is online and has all its copies. 3 copies")

@@ -16,12 +16,7 @@ def client_of(box):
     config = ("-c", str(box.config))
     told = box.command(*config, "key", "create", "app")
     box.command(*config, "bucket", "allow", "first", "--key", "app", "--read", "--write")
-    key = Key(
-        *(
-            re.search(rf"{name}:\s*(\S+)", told)[1]
-            for name in ("Access key ID", "Secret access key")
-        )
-    )
+    key = Key(*(re.search(rf"{name}:\s*(\S+)", told)[1] for name in ("Key ID", "Secret key")))
     return closing(boto_client(Site(f"http://127.0.0.1:{box.s3_port}", key)))
 
 

@@ -178,9 +178,7 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("dialog", name="The token “grafana” is ready")).to_be_visible()
     tokens = client.ask("GET", "/v2/ListAdminTokens")
-    assert [token["scope"] for token in tokens if token["name"] == "grafana"] == [
-        ["Prometheus metrics"]
-    ]
+    assert [token["scope"] for token in tokens if token["name"] == "grafana"] == [["Metrics"]]
 
 
 def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
@@ -249,7 +247,7 @@ def test_a_layout_is_seen_before_it_is_applied(
     page.get_by_label("Capacity (GB)").fill("50")
     page.locator(".picking").click()
     page.get_by_role("button", name="Stage change").click()
-    expect(page.get_by_text("becomes: attic, 50 GB")).to_be_visible()
+    expect(page.get_by_text("will change to: attic, 50 GB")).to_be_visible()
     expect(page.get_by_text("The capacities allow for 50 GB of files.")).to_be_visible()
     picture(page, "staged")
     for path in ("v0/layout/apply", "v1/layout/apply", "v2/ClusterLayoutSkipDeadNodes"):

@@ -53,7 +53,9 @@ def test_a_preview_warns_about_two_spellings(page, node):
     role = {"id": "ab" * 32, "zone": "DC1", "capacity": 10**9, "tags": []}
     client.ask("POST", "/v2/UpdateClusterLayout", {"roles": [role]})
     page.goto(f"{node.url}/#/nodes")
-    expect(page.get_by_text('The zones "DC1", "dc1" are spellings of one place')).to_be_visible()
+    expect(
+        page.get_by_text('The zones "DC1", "dc1" look like spellings of one location')
+    ).to_be_visible()
     page.get_by_role("button", name="Edit", exact=True).first.click()
     page.get_by_label("Location", exact=True).fill(" Dc1 ")
     page.get_by_role("button", name="Stage change").click()

@@ -8,7 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.web.i18n import DIRECTORY, LANGUAGES, preferred, size_text, texts, translate
+from garage_lite.web.i18n import (
+    DIRECTORY,
+    LANGUAGES,
+    preferred,
+    size_text,
+    texts,
+    time_text,
+    translate,
+)
 
 
 def placeholders(text: str) -> set[str]:
@@ -63,6 +71,13 @@ def test_sizes_are_those_of_disks() -> None:
     assert size_text("fr", 1_500_000_000) == "1,5\u00a0Go"
     assert size_text("en", 999) == "999\u00a0bytes"
     assert size_text("en", 2_000_000) == "2\u00a0MB"
+    assert [size_text("en", n) for n in (0, 1)] == ["0\u00a0bytes", "1\u00a0byte"]
+    assert [size_text("fr", n) for n in (0, 2)] == ["0\u00a0octet", "2\u00a0octets"]
+
+
+def test_times_are_written_as_in_the_language() -> None:
+    assert time_text("en", 86_400_000) == "Jan 2, 1970, 00:00 UTC"
+    assert time_text("fr", 86_400_000) == "2 janv. 1970, 00:00 UTC"
 
 
 def offending(language: str, pattern: str) -> dict[str, str]:

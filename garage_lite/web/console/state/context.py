@@ -39,6 +39,7 @@ from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
 from garage_lite.web.i18n import LANGUAGES, preferred, translate
 from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.server_messages import translate_message
 
 SESSION_COOKIE: Final = "gl_s"
 LANGUAGE_COOKIE: Final = "gl_lang"
@@ -189,6 +190,10 @@ class RequestContext:
     def t(self, key: str, **values: object) -> str:
         """Return a text in the user's language. The result is not HTML-escaped."""
         return translate(self.language, key, **values)
+
+    def message(self, english: str) -> str:
+        """Return a message of the server, such as an error, in the user's language."""
+        return translate_message(self.language, english)
 
     def stream(self, status: int = 200, **headers: str) -> web.StreamResponse:
         """Return a streaming response.

@@ -70,7 +70,8 @@ def see_other(path: str) -> web.Response:
 
 
 def error_page(ctx: RequestContext, status: int, message: str) -> web.Response:
-    body = f'{notice(message, "bad")}<p><a href="/">{escape(ctx.t("error.back"))}</a></p>'
+    back = f'<p><a href="/">{escape(ctx.t("error.back"))}</a></p>'
+    body = notice(ctx.message(message), "bad") + back
     return document(ctx, ctx.t("error.title"), body, status=status)
 
 

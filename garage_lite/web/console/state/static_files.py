@@ -18,6 +18,7 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.web.i18n import LANGUAGES, texts
+from garage_lite.web.server_messages import catalog
 
 DIRECTORY: Final = Path(__file__).parent.parent / "static"
 _TYPES: Final = {
@@ -78,9 +79,10 @@ def static_files() -> Mapping[str, StaticFile]:
         known = texts(language)
         deferred = {key: text for key, text in known.items() if key.startswith(DEFERRED_TEXTS)}
         first = {key: text for key, text in known.items() if key not in deferred}
-        for name, part in ((language, first), (f"{language}-panels", deferred)):
+        parts = {"": first, "-panels": deferred, "-server": list(catalog(language).items())}
+        for suffix, part in parts.items():
             text = json.dumps(part, ensure_ascii=False, separators=(",", ":"))
-            contents[f"texts/{name}.json"] = text.encode()
+            contents[f"texts/{language}{suffix}.json"] = text.encode()
     return {name: _file(name, content) for name, content in contents.items()}
 
 

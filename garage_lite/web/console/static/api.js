@@ -2,7 +2,7 @@
 //
 // Every request carries the session cookie. If the session has expired, the user is sent to the
 // login page and then back.
-import { hasText, t } from "./texts.js";
+import { hasText, loadServerTexts, serverText, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./view.js";
 
 /** A request that was rejected or got no response. `code` is for programs, `text` for users. */
@@ -16,12 +16,12 @@ export class ApiError extends Error {
   get text() {
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
-    return hasText(key) ? t(key) : this.message;
+    return hasText(key) ? t(key) : serverText(this.message);
   }
 }
 
 /** Return the message to show for any thrown value. */
-export const errorText = (error) => (error instanceof ApiError ? error.text : String(error?.message ?? error));
+export const errorText = (error) => (error instanceof ApiError ? error.text : serverText(String(error?.message ?? error)));
 
 /** Operations that require the password in addition to a session. */
 const PASSWORD_PROTECTED = ["ApplyClusterLayout", "ClusterLayoutSkipDeadNodes", "CreateRecoveryKit"];
@@ -49,6 +49,7 @@ export async function request(path, { method, query = {}, body, signal, password
   }
   const text = await response.text();
   if (response.ok) return text ? JSON.parse(text) : null;
+  if (response.status !== 401) await loadServerTexts();
   throw responseError(response.status, text);
 }
 
@@ -79,8 +80,9 @@ export const change = (operation, body, query, password) =>
 export async function onNode(node, operation, body) {
   const response = await request(`/v2/${operation}`, { query: { node }, body });
   const failed = Object.values(response.error ?? {});
-  if (failed.length) throw new ApiError(502, "NodeFailed", failed[0]);
-  return Object.values(response.success)[0];
+  if (!failed.length) return Object.values(response.success)[0];
+  await loadServerTexts();
+  throw new ApiError(502, "NodeFailed", failed[0]);
 }
 
 /**

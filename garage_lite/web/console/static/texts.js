@@ -1,7 +1,8 @@
 // Translations, and locale-aware formatting of numbers, sizes and times.
 //
 // The server merges the texts from locales/<language>/*.json. `{name}` is a placeholder. A text
-// that depends on a number `n` has the plural forms `key.one` and `key.other`.
+// that depends on a number `n` has the plural forms `key.one` and `key.other`. The values `why`
+// and `reason` are messages of the server, and are translated too.
 
 export const LANGUAGES = { en: "English", fr: "Français" };
 const COOKIE = "gl_lang";
@@ -37,9 +38,29 @@ let hasPanelTexts = false;
 /** Add the texts that only the panels other than the overview use. */
 export async function loadPanelTexts() {
   if (hasPanelTexts) return;
-  Object.assign(texts, await fetchTexts(`${language}-panels`));
+  const [added] = await Promise.all([fetchTexts(`${language}-panels`), loadServerTexts()]);
+  Object.assign(texts, added);
   hasPanelTexts = true;
 }
+
+let translateMessage = null;
+
+/** Load the translations that `serverText` uses. If that fails, messages stay English for now. */
+export async function loadServerTexts() {
+  if (language === "en" || translateMessage) return;
+  try {
+    const [{ translator }, catalog] = await Promise.all([import("./server-messages.js"), fetchTexts(`${language}-server`)]);
+    translateMessage = translator(catalog);
+  } catch (error) {
+    console.warn(error);
+  }
+}
+
+const QUOTES = { en: "“$1”", fr: "«\u00a0$1\u00a0»" };
+
+/** Return a message of the server, such as an error, in the user's language. */
+export const serverText = (message) =>
+  (translateMessage?.(message) ?? message).replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language]);
 
 async function fetchTexts(name) {
   const response = await fetch(`/static/texts/${name}.json`);
@@ -57,7 +78,9 @@ export function t(key, values = {}) {
   if (text === undefined) throw new Error(`there is no text ${key}`);
   return text.replace(/\{(\w+)\}/g, (whole, name) => {
     const value = values[name];
-    return value === undefined ? whole : typeof value === "number" ? number(value) : String(value);
+    if (value === undefined) return whole;
+    if (typeof value === "number") return number(value, 2);
+    return name === "why" || name === "reason" ? serverText(String(value)) : String(value);
   });
 }
 
@@ -101,7 +124,9 @@ export function bytes(value) {
     unit += 1;
   }
   const digits = unit === 0 || value >= 99.95 ? 0 : value >= 9.995 ? 1 : 2;
-  return `${number(value, digits)}\u00a0${SIZES[language][unit]}`;
+  const name = SIZES[language][unit];
+  const isSingular = unit === 0 && plural.select(Math.round(value)) === "one";
+  return `${number(value, digits)}\u00a0${isSingular ? name.slice(0, -1) : name}`;
 }
 
 export const rate = (perSecond) => `${bytes(perSecond)}/s`;

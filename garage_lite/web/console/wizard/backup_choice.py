@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict
-from datetime import UTC, datetime
 from html import escape
 from typing import Final
 
@@ -24,7 +23,7 @@ from garage_lite.web.console.state.page import (
 )
 from garage_lite.web.console.state.wizard_state import RESTORE_PAGE, WizardProgress
 from garage_lite.web.console.wizard.steps import step
-from garage_lite.web.i18n import size_text
+from garage_lite.web.i18n import size_text, time_text
 
 PATH: Final = "/setup/backup"
 OTHER: Final = "other"
@@ -42,9 +41,9 @@ def summary(ctx: RequestContext, backup: FoundBackup) -> str:
     if backup.is_locked and backup.volume:
         lines.append(f"<span>{escape(t('restore.locked'))}</span>")
     elif backup.problem:
-        lines.append(f'<span class="error">{escape(backup.problem)}</span>')
+        lines.append(f'<span class="error">{escape(ctx.message(backup.problem))}</span>')
     else:
-        when = datetime.fromtimestamp(backup.made_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M UTC")
+        when = time_text(ctx.language, backup.made_ms)
         size = size_text(ctx.language, backup.size)
         whose = t("restore.whose", name=backup.hostname, node=backup.node[:8])
         place = " · ".join(filter(None, (backup.disk_name, backup.path)))

@@ -64,7 +64,7 @@ async def make(
         key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES, vault=vault)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
-        wrong = ctx.t("bucket.taken") if taken else error.message
+        wrong = ctx.t("bucket.taken") if taken else ctx.message(error.message)
         return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt, vault=vault)
     await progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
     return see_other(progress.page())

@@ -68,7 +68,7 @@ async def _restore(
         kit = await ctx.console.slow_hash().run(opened)
         await machine.set_up(_plan(progress, machine, kit))
     except GarageLiteError as error:
-        return _page(ctx, RESTORE, "", failure=error.message)
+        return _page(ctx, RESTORE, "", failure=ctx.message(error.message))
     await progress.advance(WizardEvent.LAID_OUT)
     await progress.advance(WizardEvent.FINISHED)
     return see_other("/setup/done?restored")

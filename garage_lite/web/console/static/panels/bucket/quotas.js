@@ -1,18 +1,17 @@
 // A bucket's quotas on size and object count.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
+import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
-
-const GB = 1e9;
 
 export function Quotas({ bucket, reload }) {
   const { maxSize, maxObjects } = bucket.quotas;
   const submit = (event) => {
     event.preventDefault();
     const { size, objects } = Object.fromEntries(new FormData(event.target));
-    const quotas = { maxSize: size ? Math.round(Number(size) * GB) : null, maxObjects: objects ? Number(objects) : null };
+    const quotas = { maxSize: size ? fromGigabytes(size, maxSize) : null, maxObjects: objects ? Number(objects) : null };
     return withToast(async () => {
       await change("UpdateBucket", { quotas }, { id: bucket.id });
       await reload();
@@ -23,7 +22,7 @@ export function Quotas({ bucket, reload }) {
       <div><h2>${t("quotas.title")}</h2><p class="hint">${t("quotas.hint")}</p></div>
       <div class="grid">
         <${Field} label=${t("quotas.size")} name="size" type="number" min="0.001" step="any" inputmode="decimal"
-          placeholder=${t("buckets.unlimited")} defaultValue=${maxSize === null ? "" : maxSize / GB} />
+          placeholder=${t("buckets.unlimited")} defaultValue=${maxSize === null ? "" : toGigabytes(maxSize)} />
         <${Field} label=${t("quotas.objects")} name="objects" type="number" min="1" step="1" inputmode="numeric"
           placeholder=${t("buckets.unlimited")} defaultValue=${maxObjects ?? ""} />
       </div>

@@ -2,15 +2,14 @@
 import { onNode } from "../../api.js";
 import { nodeName } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
+import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { bytes, t } from "../../texts.js";
 import { html } from "../../view.js";
-
-const GB = 1e9;
 
 export function Limit({ node, close, reload }) {
   const current = node.storageLimit;
   const submit = async ({ limit }) => {
-    await onNode(node.id, "SetNodeStorageLimit", { limit: limit === "" ? null : Math.round(Number(limit) * GB) });
+    await onNode(node.id, "SetNodeStorageLimit", { limit: limit === "" ? null : fromGigabytes(limit, current?.limit) });
     await reload();
   };
   return html`
@@ -18,6 +17,6 @@ export function Limit({ node, close, reload }) {
       <p>${t("limit.intro")}</p>
       ${current && html`<p class="soft">${t("limit.used", { size: bytes(current.used) })}</p>`}
       <${Field} label=${t("limit.field")} hint=${t("limit.hint")} name="limit" type="number" min="0.002" max="1000000" step="any"
-        defaultValue=${current ? Number((current.limit / GB).toFixed(3)) : ""} />
+        defaultValue=${current ? toGigabytes(current.limit) : ""} />
     <//>`;
 }

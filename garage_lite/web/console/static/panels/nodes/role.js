@@ -3,6 +3,7 @@
 import { change } from "../../api.js";
 import { existingSpelling, nodeName, zoneNames } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
+import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { geoTag, positionOf, WorldMap } from "../../parts/map.js";
 import { bytes, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -20,7 +21,7 @@ export function Role({ node, nodes, layout, close, reload }) {
   const submit = async ({ zone, capacity }) => {
     const tags = (role?.tags ?? []).filter((tag) => !tag.startsWith("geo:"));
     if (place) tags.push(geoTag(place));
-    const size = kind === "gateway" ? null : Math.round(Number(capacity) * GB);
+    const size = kind === "gateway" ? null : fromGigabytes(capacity, proposed);
     await change("UpdateClusterLayout", { roles: [{ id: node.id, zone: existingSpelling(zone, zones), capacity: size, tags }] });
     await reload();
   };
@@ -38,7 +39,7 @@ export function Role({ node, nodes, layout, close, reload }) {
       <div class="grid">
         <${Field} label=${t("nodes.zone")} hint=${t("role.zone_hint")} name="zone" required defaultValue=${role?.zone ?? ""} list="zones" autocomplete="off" />
         ${kind === "storage" && html`<${Field} label=${t("role.capacity")} hint=${[t("role.capacity_hint"), room && t("role.disk", { total: bytes(room) })].filter(Boolean).join(" ")}
-          name="capacity" type="number" min="1" step="any" required defaultValue=${proposed ? proposed / GB : ""} />`}
+          name="capacity" type="number" min="1" step="any" required defaultValue=${proposed ? toGigabytes(proposed) : ""} />`}
       </div>
       <datalist id="zones">${zones.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>
       <div class="stack tight"><strong>${t("role.place")}</strong><p class="hint">${t("role.place_hint")}</p>

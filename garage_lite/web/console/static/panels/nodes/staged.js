@@ -6,7 +6,7 @@ import { FormDialog, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
-import { bytes, duration, t } from "../../texts.js";
+import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
 import { html, useState } from "../../view.js";
 
@@ -38,7 +38,7 @@ export function Staged({ nodes, layout, pending, reload }) {
         <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${describeChange(role, layout)}</span></li>`)}</ul>
       ${offline && html`<${Notice} kind="warn">${t("staged.offline", { names: offline })}<//>`}
       <${QueryResult} result=${result}>${({ preview, stored }) => preview.error
-        ? html`<${Notice} kind="warn">${preview.error}<//><div class="actions">${drop}</div>`
+        ? html`<${Notice} kind="warn">${serverText(preview.error)}<//><div class="actions">${drop}</div>`
         : html`<${ChangePreview} ...${{ preview, stored, names, layout, pending, reload, drop }} />`}<//>
     </section>`;
 }

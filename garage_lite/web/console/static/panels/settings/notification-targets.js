@@ -4,7 +4,7 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
-import { t } from "../../texts.js";
+import { serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 export function NotificationTargets() {
@@ -47,4 +47,4 @@ export function NotificationTargets() {
 }
 
 const Waiting = ({ queues }) => queues.length > 0 && html`<br /><span class="small-text">
-  ${t("targets.waiting", { count: queues.reduce((sum, queue) => sum + queue.length, 0) })} ${queues.find((queue) => queue.error)?.error}</span>`;
+  ${t("targets.waiting", { count: queues.reduce((sum, queue) => sum + queue.length, 0) })} ${serverText(queues.find((queue) => queue.error)?.error ?? "")}</span>`;

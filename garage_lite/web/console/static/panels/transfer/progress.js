@@ -1,6 +1,6 @@
 // The progress of a running import or mirror, and the objects that it could not copy.
 import { Notice, ProgressBar } from "../../parts/status.js";
-import { bytes, inMinutes, rate, sanitizeName, t } from "../../texts.js";
+import { bytes, inMinutes, rate, sanitizeName, serverText, t } from "../../texts.js";
 import { html } from "../../view.js";
 
 export function Progress({ run: { counts, bytesPerSecond, secondsLeft, retrying } }) {
@@ -25,5 +25,5 @@ export const Totals = ({ counts }) => html`<p>${t("transfer.totals", {
 export const Findings = ({ title, findings, total = 0 }) => findings.length > 0 && html`
   <div class="stack tight"><h4>${title}</h4>
     ${findings.map(({ bucket, key, message, count = 1 }) => html`<p class="small-text">
-      <span class="mono">${sanitizeName(bucket ? `${bucket}/${key}` : key)}</span>${count > 1 && ` ${t("transfer.more", { n: count - 1 })}`}<br />${sanitizeName(message)}</p>`)}
+      <span class="mono">${sanitizeName(bucket ? `${bucket}/${key}` : key)}</span>${count > 1 && ` ${t("transfer.more", { n: count - 1 })}`}<br />${serverText(sanitizeName(message))}</p>`)}
     ${total > findings.length && html`<p class="soft small-text">${t("transfer.more", { n: total - findings.length })}</p>`}</div>`;

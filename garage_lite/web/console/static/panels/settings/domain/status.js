@@ -5,7 +5,7 @@ import { Copyable } from "../../../parts/copy.js";
 import { FormDialog } from "../../../parts/dialog.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
-import { date, dateTime, t } from "../../../texts.js";
+import { date, dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { CheckResult, useCheck } from "./check.js";
 
@@ -23,7 +23,7 @@ export function Status({ status, reload, edit }) {
   const hasFailed = errors.length > 0 || certificates.some((each) => each.error);
   return html`<section class="card stack"><h2>${domain}</h2>
     ${s3Url && html`<dl class="facts"><dt>${t("domain.s3")}</dt><dd><${Copyable} text=${s3Url} label=${t("domain.s3")} /></dd></dl>`}
-    ${errors.map((error) => html`<${Notice} key=${error} kind="bad">${error}<//>`)}
+    ${errors.map((error) => html`<${Notice} key=${error} kind="bad">${serverText(error)}<//>`)}
     <h3>${t("domain.certificates")}</h3>
     <ul class="names">${certificates.map((each) => html`<${Certificate} key=${each.name} ...${each} />`)}</ul>
     <div class="row">
@@ -44,7 +44,7 @@ const Certificate = ({ name, state, isBusy, expiresAt, nextAttemptAt, error }) =
   <div class="spread"><code>${name}</code><${Tag} kind=${isBusy ? "" : KINDS[state]}>${t(`domain.state_${isBusy ? "busy" : state}`)}<//></div>
   ${expiresAt && html`<p class="soft small-text">${t(state === "valid" ? "domain.expires" : "domain.expired", { date: date(expiresAt) })}${" "}
     ${state === "valid" && !error && !isBusy && nextAttemptAt && t("domain.renews", { date: date(nextAttemptAt) })}</p>`}
-  ${error && html`<p class="error">${error}</p>`}
+  ${error && html`<p class="error">${serverText(error)}</p>`}
   ${error && !isBusy && nextAttemptAt && html`<p class="soft small-text">${t("domain.next", { when: dateTime(nextAttemptAt) })}</p>`}</div></li>`;
 
 export function PublicConsole({ status: { settings, consoleUrl }, reload }) {

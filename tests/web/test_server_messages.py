@@ -1,0 +1,114 @@
+"""Tests the translation of the server's messages, and that its catalog matches the source."""
+
+import ast
+import errno
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+import garage_lite
+from garage_lite.web.i18n import translate
+from garage_lite.web.server_messages import CHARACTERS_MAX, catalog, translate_message
+
+SOURCE = Path(garage_lite.__file__).parent
+FULLY_TRANSLATED = ("web/https", "web/transfer", "web/admin/mirrors", "web/admin/notifications")
+"""Every error that these packages raise for a user must have a translation."""
+INTERNAL_ERRORS = ("AssertionError", "InvariantBroken", "RuntimeError", "TypeError", "ValueError")
+
+EXAMPLES = {
+    "The node is not running yet.": "Le nœud n’a pas encore démarré.",
+    "nas:9000 is unreachable: it refuses the connection.": (
+        "nas:9000 est injoignable : la connexion est refusée."
+    ),
+    "Reading from this cluster failed: an unknown cause": (
+        "La lecture dans ce cluster a échoué : an unknown cause"
+    ),
+    "An unknown cause. nas does not respond.": "An unknown cause. nas ne répond pas.",
+    "InvalidRequest (400): The node is shutting down.": (
+        "InvalidRequest (400): Le nœud est en train de s’arrêter."
+    ),
+    "Taken over: versioning, website.": "Repris : versionnage, site web.",
+    "Bucket not found: website": "Bucket introuvable : website",
+    "Bucket not found: <b>$& {} \\1\n": "Bucket introuvable : <b>$& {} \\1\n",
+    "No domain is set. Set one with `garage-lite domain set`.": (
+        "Aucun domaine n’est défini. Définissez-en un avec « garage-lite domain set »."
+    ),
+    "Nothing, really: nothing. At all.": "Nothing, really: nothing. At all.",
+    "the bucket is in an unknown state": "the bucket is in an unknown state",
+    "": "",
+}
+"""Messages and their French text, with plain spaces. A browser test checks the same examples."""
+
+
+def template(node):
+    """Return the text of a string or f-string with `{}` for each value, or None."""
+    if isinstance(node, ast.JoinedStr):
+        text = "".join(
+            part.value if isinstance(part, ast.Constant) else "{}" for part in node.values
+        )
+    elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+        text = node.value
+    else:
+        return None
+    return text.strip().removesuffix(".")
+
+
+def source_messages(root):
+    found = set()
+    for path in root.rglob("*.py"):
+        if "cli" not in path.relative_to(root).parts:
+            nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
+            parts = {
+                id(p) for node in nodes if isinstance(node, ast.JoinedStr) for p in node.values
+            }
+            found |= {template(node) for node in nodes if id(node) not in parts}
+    return found - {None}
+
+
+def test_every_entry_is_a_message_in_the_source():
+    known = source_messages(SOURCE) | {os.strerror(number) for number in errno.errorcode}
+    # The S3 client puts a host before a phrase, and the other server's own words after it.
+    known |= {f"{{}} {phrase} ({{}})" for phrase in known}
+    assert [english for english in catalog("fr") if english not in known] == []
+
+
+@pytest.mark.parametrize("package", FULLY_TRANSLATED)
+def test_every_error_of_a_package_has_an_entry(package):
+    raised = set()
+    for path in (SOURCE / package).rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            call = node.exc if isinstance(node, ast.Raise) else None
+            if isinstance(call, ast.Call) and not ast.unparse(call.func).endswith(INTERNAL_ERRORS):
+                raised |= {template(argument) for argument in call.args}
+    messages = {text for text in raised if text and re.search(r"\w \w", text)}
+    assert messages and sorted(messages - catalog("fr").keys()) == []
+
+
+def test_every_entry_translates_its_message_and_keeps_the_values():
+    for english, french in catalog("fr").items():
+        message = english
+        for number in range(english.count("{}")):
+            message = message.replace("{}", f"<{number}>", 1)
+            french = re.sub(r"\{[*1]?\}", f"<{number}>", french, count=1)
+        assert translate_message("fr", message) == re.sub("`(.*?)`", "«\xa0\\1\xa0»", french)
+        assert not re.search(r" [:;?!»]|« |\w'\w|grappe|\{[*1]?\}", french), french
+
+
+@pytest.mark.parametrize("message", EXAMPLES)
+def test_known_parts_are_translated_and_the_rest_is_kept(message):
+    assert translate_message("fr", message).replace("\xa0", " ") == EXAMPLES[message]
+
+
+def test_a_very_long_message_is_kept():
+    message = "The node is not running yet. " * CHARACTERS_MAX
+    assert translate_message("fr", message) == message
+
+
+def test_the_cause_within_a_text_is_translated():
+    text = translate("fr", "place.failed", why="The node is shutting down.")
+    assert text.endswith("Le nœud est en train de s’arrêter.")
+    assert translate("en", "place.failed", why="Run `garage-lite doctor`.").endswith(
+        "Run “garage-lite doctor”."
+    )
