@@ -26,7 +26,7 @@ from tests.web.admin.health.test_alerts import LETTER, full, mail_server, webhoo
 
 __all__ = ["lone"]
 
-MESSAGE = sample_message("fr", "Été\r\nBcc: <x@example.org>", "grenier")
+MESSAGE = sample_message("fr", "Été\r\nBcc: <x@example.org>", "pièce")
 
 
 async def check_for(monitor, lone, minutes, step=0.5):

@@ -93,12 +93,12 @@ function Nodes({ nodes }) {
   return html`
     <section class="stack"><div class="spread"><h2>${t("shell.nodes")}</h2><a href=${to("nodes")}>${t("nodes.manage")}</a></div>
       <div class="card nodes">
-        ${shown.some(({ place }) => place) && html`<${WorldMap} nodes=${shown} />`}
         <table><thead><tr><th>${t("nodes.name")}</th><th>${t("nodes.state")}</th><th class="wide-only">${t("nodes.zone")}</th>
           <th class="number wide-only">${t("nodes.free")}</th></tr></thead>
         <tbody>${nodes.map((node) => html`<tr key=${node.id}><th scope="row">${nodeName(node)}</th><td><${NodeState} node=${node} /></td>
           <td class="wide-only">${node.role?.zone ?? "–"}</td>
           <td class="number wide-only">${node.dataPartition ? bytes(node.dataPartition.available) : "–"}</td></tr>`)}</tbody></table>
+        ${shown.some(({ place }) => place) && html`<${WorldMap} nodes=${shown} />`}
       </div></section>`;
 }
 
