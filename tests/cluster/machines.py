@@ -69,6 +69,33 @@ def machines(count: int) -> Iterator[list[Machine]]:
         yield [_namespace(undo, bridge, mark, f"{subnet}.{n}") for n in range(1, count + 1)]
 
 
+@contextmanager
+def home_network(count: int) -> Iterator[list[Machine]]:
+    """Provide `count` machines on a network that this machine is not part of. Requires root.
+
+    This machine's addresses do not change, which would make running browsers abort their requests.
+    """
+    mark = f"gll{os.getpid()}x{next(_CLUSTERS)}"
+    switch, *names = (f"{mark}n{number}" for number in range(count + 1))
+    with ExitStack() as undo:
+        for name in (switch, *names):
+            _ip("netns", "add", name)
+            undo.callback(_ip, "netns", "del", name)
+            _ip("-n", name, "link", "set", "lo", "up")
+        _ip("-n", switch, "link", "add", "bridge0", "up", "type", "bridge", "mcast_snooping", "0")
+        found = []
+        for number, name in enumerate(names, 1):
+            host, port = f"192.168.1.{10 + number}", f"port{number}"
+            peer = ("peer", "name", "eth0", "netns", name)
+            _ip("-n", switch, "link", "add", port, "type", "veth", *peer)
+            _ip("-n", switch, "link", "set", port, "master", "bridge0", "up")
+            _ip("-n", name, "link", "set", "eth0", "addrgenmode", "none")  # no late IPv6 address
+            _ip("-n", name, "addr", "add", f"{host}/24", "dev", "eth0")
+            _ip("-n", name, "link", "set", "eth0", "up")
+            found.append(Machine(host, ("ip", "netns", "exec", name)))
+        yield found
+
+
 def _namespace(undo: ExitStack, bridge: str, mark: str, host: str) -> Machine:
     number = host.rsplit(".", 1)[1]
     name, outside = f"gl{mark}n{number}", f"glv{mark}n{number}"

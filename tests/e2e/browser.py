@@ -44,17 +44,21 @@ _ARGUMENTS: Final = (
     "--no-sandbox",  # tests may run as root, which the sandbox does not allow
     "--disable-dev-shm-usage",
     "--disable-gpu",
-    f"--host-resolver-rules=MAP {NAME} 127.0.0.1, MAP *.{NAME} 127.0.0.1, MAP * ~NOTFOUND,"
-    " EXCLUDE 127.0.0.1",
 )
+_LOOPBACK_NAMES: Final = {NAME: "127.0.0.1", f"*.{NAME}": "127.0.0.1"}
 
 expect.set_options(timeout=SECONDS_MAX * 1000)
 
 
-def launch(playwright: Playwright) -> Browser:
-    program = shutil.which("chromium")
+def launch(
+    playwright: Playwright, names: dict[str, str] = _LOOPBACK_NAMES, program: str | None = None
+) -> Browser:
+    """Start a browser that resolves only `names`, each to its address."""
+    rules = "".join(f"MAP {name} {address}, " for name, address in names.items())
+    resolver = f"--host-resolver-rules={rules}MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+    program = program or shutil.which("chromium")
     assert program is not None
-    return playwright.chromium.launch(executable_path=program, args=list(_ARGUMENTS))
+    return playwright.chromium.launch(executable_path=program, args=[*_ARGUMENTS, resolver])
 
 
 class Watched:
@@ -64,6 +68,8 @@ class Watched:
         self.errors: list[str] = []
         self.tolerated: list[str] = []
         """Substrings of the error messages that a test provokes on purpose."""
+        self.hosts = {NAME, "127.0.0.1"}
+        """The hosts that pages may send requests to."""
         context.on("console", self._heard)
         context.on("weberror", lambda error: self.errors.append(str(error.error)))
         context.on("request", self._asked)
@@ -74,7 +80,7 @@ class Watched:
 
     def _asked(self, request: Request) -> None:
         parts = urlsplit(request.url)
-        own = parts.hostname in (NAME, "127.0.0.1") or (parts.hostname or "").endswith(f".{NAME}")
+        own = parts.hostname in self.hosts or (parts.hostname or "").endswith(f".{NAME}")
         if parts.scheme not in ("data", "blob", "about") and not own:
             self.errors.append(f"a request leaves the node: {request.url}")
 

@@ -1,0 +1,318 @@
+"""Tests the life of a cluster through the browser only, with every port and setting at its default.
+
+Each box runs `garage-lite appliance` without options, in namespaces that make it a machine of its
+own: its own network interface, the host name of a flashed image, and an empty disk. The test reads
+nothing from a box but its setup code, which the owner sees on the box's screen.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Locator, Page, expect, sync_playwright
+from playwright.sync_api import TimeoutError as BrowserTimeout
+
+from garage_lite.web.i18n import translate
+from tests.clients.conftest import need
+from tests.cluster.machines import Machine, can_make_namespaces, home_network
+from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
+
+pytestmark = pytest.mark.skipif(
+    not can_make_namespaces(), reason="needs root and network namespaces"
+)
+
+SLOW_MS = 240_000
+"""Timeout for what takes a node's start or a layout change, on a busy machine."""
+SPARE_NAME = "garage-4.local"
+CONTENT = bytes(range(256)) * 400
+
+_OWN_MACHINE = """
+set -e
+hostname garage
+# A box chooses its disk itself, and must not choose one of the machine that runs the tests.
+kinds=btrfs,exfat,ext2,ext3,ext4,f2fs,fuseblk,jfs,ntfs3,vfat,xfs,zfs
+findmnt -n -l -o TARGET -t $kinds | while read -r disk; do
+    if [ "$disk" != / ] && mountpoint -q "$disk"; then mount -o remount,bind,ro "$disk"; fi
+done
+mount -t tmpfs -o size=8g disk /var/lib
+mount -t tmpfs run /run
+exec "$@"
+"""
+
+
+def t(key: str, **values: object) -> str:
+    return translate("en", key, **values)
+
+
+class Box:
+    """An appliance whose disk is lost when its process ends."""
+
+    def __init__(self, machine: Machine, log: Path) -> None:
+        self.machine, self._log = machine, log
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def switch_on(self) -> None:
+        isolated = ("unshare", "--mount", "--uts", "sh", "-c", _OWN_MACHINE, "sh")
+        command = (
+            *self.machine.prefix,
+            *isolated,
+            sys.executable,
+            "-m",
+            "garage_lite",
+            "appliance",
+        )
+        with self._log.open("wb") as log:
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def destroy(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+
+    def setup_code(self) -> str:
+        deadline = time.monotonic() + SLOW_MS / 1000
+        while not (found := re.search(r"Setup code: (\w{4}-\w{4})", self._log.read_text())):
+            assert self._process is not None and self._process.poll() is None, self._log.read_text()
+            assert time.monotonic() < deadline, self._log.read_text()
+            time.sleep(0.05)
+        return found[1]
+
+
+@pytest.fixture
+def network() -> Iterator[list[Machine]]:
+    """Provide the owner's computer and four more machines."""
+    need("chromium")
+    with home_network(5) as found:
+        yield found
+
+
+@pytest.fixture
+def boxes(network: list[Machine], tmp_path: Path) -> Iterator[list[Box]]:
+    """Provide three boxes and a spare one, all switched off."""
+    with ExitStack() as stop:
+        found = [Box(host, tmp_path / f"{host.host}.log") for host in network[1:]]
+        for box in found:
+            stop.callback(box.destroy)
+        yield found
+
+
+@pytest.fixture
+def chromium(network: list[Machine], tmp_path: Path) -> str:
+    """Provide a program that starts Chromium on the owner's computer."""
+    program = tmp_path / "chromium"
+    program.write_text(f'#!/bin/sh\nexec {shlex.join(network[0].prefix)} chromium "$@"\n')
+    program.chmod(0o755)
+    return str(program)
+
+
+def press(within: Page | Locator, key: str, **values: object) -> None:
+    within.get_by_role("button", name=t(key, **values), exact=True).click(timeout=SLOW_MS)
+
+
+def fill(within: Page | Locator, key: str, text: str) -> None:
+    within.get_by_label(t(key), exact=True).fill(text)
+
+
+def see_title(page: Page, key: str) -> None:
+    expect(page.get_by_role("heading", level=1)).to_have_text(t(key), timeout=SLOW_MS)
+
+
+def open_panel(page: Page, name: str) -> None:
+    page.get_by_role("navigation").get_by_role("link", name=t(f"shell.{name}")).first.click()
+    see_title(page, f"shell.{name}")
+
+
+def look(page: Page, name: str) -> None:
+    check_accessible(page)
+    for width in (360, 1280):
+        page.set_viewport_size({"width": width, "height": 900})
+        check_fits(page)
+        picture(page, f"three-boxes-{name}-{width}")
+
+
+def claim(page: Page, box: Box, name: str) -> None:
+    code = box.setup_code()
+    page.goto(f"http://{name}/")
+    fill(page, "claim.code", code)
+    fill(page, "claim.password", PASSWORD)
+    press(page, "claim.button")
+
+
+def set_up(page: Page, box: Box) -> None:
+    claim(page, box, NAME)
+    for step in ("storage", "cluster"):
+        see_title(page, f"{step}.title")
+        press(page, "setup.next")
+    see_title(page, "place.title")
+    fill(page, "place.zone", "Home")
+    press(page, "place.start")
+    see_title(page, "bucket.title")
+    press(page, "bucket.make")
+    press(page, "connect.test")
+    expect(page.get_by_text(t("connect.works"))).to_be_visible()
+    press(page, "connect.finish")
+    expect(page.get_by_text(t("network.two_nodes"))).to_be_visible()
+    page.get_by_role("link", name=t("done.console")).click()
+
+
+def open_bucket(page: Page, tab: str) -> None:
+    open_panel(page, "buckets")
+    page.get_by_role("rowheader").get_by_role("link").click()
+    tabs = page.get_by_role("navigation", name="files", exact=True)
+    tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
+
+
+def upload(page: Page, name: str) -> None:
+    open_bucket(page, "files")
+    file = {"name": name, "mimeType": "application/octet-stream", "buffer": CONTENT}
+    page.get_by_test_id("files").set_input_files(file)
+    expect(page.get_by_role("button", name=name, exact=True)).to_be_visible(timeout=SLOW_MS)
+
+
+def download(page: Page, name: str) -> bytes:
+    open_bucket(page, "files")
+    page.get_by_role("button", name=name, exact=True).click()
+    with page.expect_download() as started:
+        page.get_by_role("dialog").get_by_role("link", name=t("download")).click()
+    page.keyboard.press("Escape")
+    return Path(started.value.path()).read_bytes()
+
+
+def card(page: Page, name: str) -> Locator:
+    return page.locator(".node-cards > li", has=page.get_by_role("heading", name=name, exact=True))
+
+
+def add(page: Page, box: Box, location: str, name: str, is_second: bool = False) -> None:
+    code = box.setup_code()
+    open_panel(page, "nodes")
+    listed = page.get_by_role("listitem").filter(has_text=box.machine.host)
+    press(listed, "nearby.take_in")
+    dialog = page.get_by_role("dialog")
+    expect(dialog.locator("datalist option[value=Home]")).to_have_count(1)
+    expect(dialog.get_by_text(t("network.two_nodes"))).to_have_count(int(is_second))
+    fill(dialog, "nearby.code", code)
+    fill(dialog, "nearby.zone", location)
+    if is_second:
+        look(page, "add")
+    press(dialog, "nearby.take_in")
+    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    expect(listed.get_by_role("button", name=t("nearby.take_in"))).to_have_count(0)
+    expect(card(page, name)).to_contain_text(location, timeout=SLOW_MS)
+
+
+def see_health(page: Page, key: str) -> None:
+    open_panel(page, "overview")
+    expect(page.get_by_role("heading", name=t(key))).to_be_visible(timeout=SLOW_MS)
+
+
+def choose_remedy(page: Page, action: str) -> None:
+    """Choose what the overview offers for a problem, once it can be done."""
+    open_panel(page, "overview")
+    offered = page.locator("li", has_text=t(f"action.{action}"))
+    button = offered.get_by_role("button", name=t("trouble.do"))
+    folded = page.locator("details:not([open])", has=offered).locator("summary")
+    deadline = time.monotonic() + SLOW_MS / 1000
+    while not page.get_by_role("dialog").is_visible():  # problems come and go as the page refreshes
+        assert time.monotonic() < deadline, page.locator("main").inner_text()
+        with suppress(BrowserTimeout):
+            button.or_(folded).first.click(timeout=5000)
+
+
+def remove_lost_node(page: Page, name: str) -> None:
+    choose_remedy(page, "remove_node")
+    dialog = page.get_by_role("dialog")
+    press(dialog, "trouble.do")
+    page.locator(".staged .button.primary").click()
+    fill(dialog, "settings.password", PASSWORD)
+    press(dialog, "staged.start")
+    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    choose_remedy(page, "skip_dead")
+    fill(dialog, "settings.password", PASSWORD)
+    press(dialog, "trouble.do")
+    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    see_health(page, "health.good")
+    open_panel(page, "nodes")
+    expect(card(page, "garage-4")).to_be_visible()
+    expect(card(page, name)).to_have_count(0)
+
+
+def see_why_the_port_stays_closed(page: Page) -> None:
+    """The network has no router. The console shows the node's own reason."""
+    open_panel(page, "nodes")
+    press(page, "reach.button")
+    expect(page.get_by_text(t("network.port_hint"))).to_be_visible()
+    press(page, "reach.open")
+    expect(page.get_by_role("dialog")).to_contain_text("network has no router")
+    look(page, "router")
+    press(page.get_by_role("dialog"), "close")
+
+
+def keep_versions(page: Page) -> None:
+    open_bucket(page, "settings")
+    page.get_by_label(t("versions.keep")).click()
+    expect(page.get_by_text(t("versions.is_enabled"))).to_be_visible()
+
+
+def delete(page: Page, name: str) -> None:
+    open_bucket(page, "files")
+    page.get_by_role("checkbox", name=t("files.choose", name=name)).check()
+    press(page.locator(".chosen"), "delete")
+    press(page.get_by_role("dialog"), "delete")
+    expect(page.get_by_role("dialog")).to_have_count(0, timeout=SLOW_MS)
+    expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
+
+
+def restore(page: Page, name: str) -> None:
+    open_bucket(page, "files")
+    page.get_by_role("link", name=t("versions.deleted")).click()
+    expect(page.get_by_text(name)).to_be_visible()
+    press(page, "versions.restore")
+    expect(page.get_by_text(t("versions.restored", n=1))).to_be_visible()
+
+
+@pytest.mark.timeout(1200)
+def test_set_up_pair_lose_replace_and_restore(boxes: list[Box], chromium: str) -> None:
+    first, second, third, spare = boxes
+    names = {NAME: first.machine.host, SPARE_NAME: spare.machine.host}
+    for box in (first, second, third):
+        box.switch_on()
+    with (
+        sync_playwright() as playwright,
+        closing(launch(playwright, names, chromium)) as browser,
+        opened(browser) as (page, watched),
+    ):
+        watched.hosts.add(SPARE_NAME)
+        watched.tolerated = ["503 (Service Unavailable)"]
+        set_up(page, first)
+        keep_versions(page)
+        upload(page, "before.bin")
+        see_why_the_port_stays_closed(page)
+
+        add(page, second, "Office", "garage-2", is_second=True)
+        add(page, third, "Parents", "garage-3")
+        see_health(page, "health.good")
+
+        third.destroy()
+        spare.switch_on()
+        see_health(page, "health.degraded")
+        upload(page, "meanwhile.bin")
+        delete(page, "before.bin")
+        add(page, spare, "Parents", "garage-4")
+        remove_lost_node(page, "garage-3")
+
+        # With the replacement, the cluster again survives the loss of a box.
+        claim(page, spare, SPARE_NAME)
+        see_title(page, "shell.overview")
+        first.destroy()
+        restore(page, "before.bin")
+        assert download(page, "before.bin") == download(page, "meanwhile.bin") == CONTENT
