@@ -46,7 +46,7 @@ class PairingTarget(NamedTuple):
 async def pair_with(
     node: AttachedNode, entropy: Entropy, target: PairingTarget, code: str, zone: str
 ) -> str:
-    """Pair with a new machine, and return its hostname once it is a node of this cluster.
+    """Pair with a new machine, and return its name once it is a node of this cluster.
 
     Raises WrongCode, Unavailable with the machine's reason, or InvalidArgument if the address is
     not on the local network.
@@ -77,7 +77,9 @@ async def pair_with(
         sealed = seal(agreed.key, b"A", {"join": encode(invitation), "zone": zone}, entropy.token)
         reply = await _send_step(session, "enter", {"sealed": sealed.hex()}, ENTER_SECONDS)
         match unseal(agreed.key, b"B", _bytes(reply, "sealed")):
-            case {"error": None}:
+            case {"error": None, "name": str() as name}:
+                return name[:253]
+            case {"error": None}:  # release 1225d80
                 return str(identity.get("hostname", ""))[:253]
             case {"error": str() as error}:
                 raise Unavailable(f"The box can't join: {error[:500]}")

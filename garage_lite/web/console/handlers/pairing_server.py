@@ -20,6 +20,7 @@ from garage_lite import __version__
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.wire.pairing.protocol import seal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
+from garage_lite.web.admin.health.probes import display_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
@@ -65,8 +66,8 @@ async def confirm(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def enter(ctx: RequestContext) -> web.StreamResponse:
-    """Join the cluster and return the encrypted result: {"error": None}, or the reason for the
-    failure."""
+    """Join the cluster and return the encrypted result: {"error": None, "name": the node's name},
+    or {"error": the reason for the failure}."""
     _require_pairable(ctx)
     console = ctx.console
     sealed = _bytes(await ctx.json(), "sealed")
@@ -76,12 +77,14 @@ async def enter(ctx: RequestContext) -> web.StreamResponse:
             pass
         case _:
             raise WrongCode
-    error = None
+    result: dict[str, str | None]
     try:
         await _join(ctx, join, zone)
+        admin = ctx.node.admin
+        result = {"error": None, "name": display_name(admin, admin.facts.node)}
     except GarageLiteError as failure:
-        error = failure.message
-    reply = seal(key, b"B", {"error": error}, console.entropy.token)
+        result = {"error": failure.message}
+    reply = seal(key, b"B", result, console.entropy.token)
     return as_json({"sealed": reply.hex()})
 
 
