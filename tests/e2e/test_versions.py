@@ -57,6 +57,7 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
         s3.delete_object(Bucket="papers", Key=NAME)
 
     page.goto(f"{url}/files")
+    expect(page.get_by_role("heading", name="No current files")).to_be_visible()
     page.get_by_role("link", name="Deleted files").click()
     expect(page.get_by_text(NAME)).to_be_visible()
     look(page, "deleted-files")
@@ -82,9 +83,15 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
     press(rows.last, "Restore")
     expect(rows).to_have_count(4)
     assert content() == b"draft"
+    press(dialog, "Close")
+    page.goto(f"{url}/files?at=docs/")
+    press(page, NAME.removeprefix("docs/"))
+    press(dialog, "Version history")
+    expect(rows).to_have_count(4)
     press(rows.last, "Delete")
     press(dialog, "Delete permanently")
     expect(rows).to_have_count(3)
+    press(dialog, "Close")
 
     foreign = {
         "ID": "app",

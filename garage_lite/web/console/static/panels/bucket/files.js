@@ -81,7 +81,7 @@ export function Tab({ bucket, query, reload }) {
       <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && (view === "grid" ? html`<${Grid} key=${at} ...${shared} />` : html`<${List} ...${shared} order=${order} setOrder=${setOrder} />`)}
-      ${entries?.length === 0 && !folder.reading && !folder.stopped && html`<${Empty} search=${search} />`}
+      ${entries?.length === 0 && !folder.reading && !folder.stopped && html`<${Empty} search=${search} versioned=${Boolean(bucket.versioning)} />`}
       ${entries && folder.total > entries.length && html`<div class="row middle"><span class="soft">${t("browser.shown", { n: entries.length, total: folder.total })}</span>
         <button class="button" disabled=${!folder.hasMore} onClick=${folder.more}>${t("files.more")}</button></div>`}
     <//>
@@ -201,8 +201,9 @@ function DropZone({ drop, children }) {
     ${children}${over && html`<div class="drop-hint"><${Icon} name="up" />${t("files.drop")}</div>`}</div>`;
 }
 
-const Empty = ({ search }) => html`<div class="card empty"><${Icon} name=${search ? "search" : "up"} />
-  <h2>${t(search ? "browser.no_matches" : "files.none")}</h2><p>${t(search ? "browser.search_hint" : "files.none_hint")}</p></div>`;
+const Empty = ({ search, versioned }) => html`<div class="card empty"><${Icon} name=${search ? "search" : "up"} />
+  <h2>${t(search ? "browser.no_matches" : versioned ? "versions.no_files" : "files.none")}</h2>
+  <p>${t(search ? "browser.search_hint" : "files.none_hint")} ${versioned && t("versions.no_files_hint")}</p></div>`;
 
 function NewFolder({ bucket, at, close }) {
   const submit = async ({ name }) => {
