@@ -14,6 +14,7 @@ page and the manual.
     prometheus     Prometheus text format
     status_page    read-only HTML status page
     manual         serves the manual
+    manual_search  finds sections of the manual
     markdown       Markdown to HTML, for the manual
     protocol/      context, request parsing, errors and authorization
     handlers/      operations on the cluster, nodes, buckets, keys and tokens

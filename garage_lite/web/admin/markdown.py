@@ -1,8 +1,9 @@
 """Converts the subset of Markdown that the manual uses to HTML.
 
-The supported blocks are headings, paragraphs, lists, tables and fenced code. The supported inline
-elements are `code`, **strong** and [links](page.md). Everything is escaped, so HTML in the source
-appears as text. This module must not know where pages are stored; the caller resolves links.
+The supported blocks are headings, paragraphs, lists, tables, fenced code and images on a line of
+their own. The supported inline elements are `code`, **strong** and [links](page.md). Everything is
+escaped, so HTML in the source appears as text. This module must not know where pages are stored;
+the caller resolves links.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ LinkResolver = Callable[[str], str | None]
 """Maps a link's target to a URL. If it returns None, only the link's text is shown."""
 
 _HEADING: Final = re.compile(r"(#{1,4}) (.+)")
+_IMAGE: Final = re.compile(r"!\[([^\]]+)\]\(([^)\s]+)\)")
 _ITEM: Final = re.compile(r"(\d+\.|-) +")
 _CELL_END: Final = re.compile(r"(?<!\\)\|")
 _INLINE: Final = re.compile(r"`([^`]+)`|\*\*(.+?)\*\*|\[([^\]]+)\]\(([^)\s]+)\)")
@@ -31,6 +33,27 @@ def title_of(text: str) -> str:
     """Return the text of the first heading without markup, or "" if there is none."""
     found = re.search(r"^# (.+)$", text, re.M)
     return "" if found is None else found[1].replace("`", "")
+
+
+def sections(text: str) -> Iterator[tuple[str, str]]:
+    """Yield each heading of a page and the text below it, both without markup."""
+    heading, below, in_code = "", list[str](), False
+    for line in text.splitlines():
+        if line.startswith(_FENCE):
+            in_code = not in_code
+        elif in_code:
+            below.append(line)
+        elif found := _HEADING.fullmatch(line):
+            if heading:
+                yield heading, " ".join(below)
+            heading, below = _without_markup(found[2]), []
+        elif line.strip("-| ") and not _IMAGE.fullmatch(line):
+            below.append(_without_markup(line).strip("| ").replace(" | ", " – "))
+    yield heading, " ".join(below)
+
+
+def _without_markup(text: str) -> str:
+    return _INLINE.sub(lambda found: found[1] or _without_markup(found[2] or found[3]), text)
 
 
 def anchor_of(heading: str) -> str:
@@ -50,9 +73,12 @@ def _blocks(lines: Sequence[str], link: LinkResolver) -> Iterator[str]:
         if heading is not None:
             level, words = len(heading[1]), heading[2]
             yield f'<h{level} id="{escape(anchor_of(words))}">{_inline(words, link)}</h{level}>'
+        elif (image := _IMAGE.fullmatch(line)) and (address := link(image[2])):
+            yield f'<img src="{escape(address)}" alt="{escape(image[1])}">'
         elif line.startswith(_FENCE):
             at = _end(lines, at, lambda each: not each.startswith(_FENCE))
-            yield f"<pre><code>{escape(chr(10).join(lines[begin + 1 : at]))}\n</code></pre>"
+            code = escape("\n".join(lines[begin + 1 : at]))
+            yield f'<pre tabindex="0"><code>{code}\n</code></pre>'
             at += 1
         elif line.startswith("|"):
             at = _end(lines, at, lambda each: each.startswith("|"))
@@ -108,7 +134,7 @@ def _table(lines: Sequence[str], link: LinkResolver) -> str:
     if any(cell.strip() for cell in rows[0]):
         head = f"<thead>{_row(rows[0], 'th', link)}</thead>"
     body = "".join(_row(row, "td", link) for row in rows[2:])
-    return f"<table>{head}<tbody>{body}</tbody></table>"
+    return f'<table tabindex="0">{head}<tbody>{body}</tbody></table>'
 
 
 def _row(cells: Sequence[str], name: str, link: LinkResolver) -> str:

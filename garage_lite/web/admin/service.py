@@ -148,13 +148,14 @@ class AdminEndpoint:
     # --- public endpoints
 
     async def _page(self, request: web.BaseRequest) -> web.Response:
-        return _html(await status_page(self._context), CONTENT_SECURITY_POLICY)
+        page = await status_page(self._context)
+        return _public_file(page.encode(), "text/html; charset=utf-8", CONTENT_SECURITY_POLICY)
 
     async def _manual(self, request: web.BaseRequest) -> web.Response:
-        text = await asyncio.to_thread(manual.manual_page, request.path)
-        if text is None:
+        found = await asyncio.to_thread(manual.resource, request.path, request.query.get("q", ""))
+        if found is None:
             raise AdminError("NoSuchEndpoint", "The manual has no such page; see /manual/.")
-        return _html(text, manual.CONTENT_SECURITY_POLICY)
+        return _public_file(found.body, found.content_type, manual.CONTENT_SECURITY_POLICY)
 
     async def _health(self, request: web.BaseRequest) -> web.Response:
         status = health(self._context).status
@@ -265,9 +266,9 @@ def metric_label(request: web.BaseRequest) -> str:
     return request.path if version == "v2" else UNKNOWN
 
 
-def _html(text: str, policy: str) -> web.Response:
+def _public_file(body: bytes, content_type: str, policy: str) -> web.Response:
     headers = {**COMMON_HEADERS, "Content-Security-Policy": policy, "X-Frame-Options": "DENY"}
-    return web.Response(text=text, content_type="text/html", headers=headers)
+    return web.Response(body=body, headers={**headers, "Content-Type": content_type})
 
 
 def _json(value: Any, status: int) -> web.Response:

@@ -187,11 +187,11 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
 
 async def _manual(request: web.BaseRequest) -> web.Response:
     """Serve a page of the manual, which is available before the node runs."""
-    text = await asyncio.to_thread(manual.manual_page, request.path)
-    if text is None:
+    found = await asyncio.to_thread(manual.resource, request.path, request.query.get("q", ""))
+    if found is None:
         return _json_error(AdminError("NoSuchEndpoint", "The manual has no such page."), request)
     headers = {**HEADERS, "Content-Security-Policy": manual.CONTENT_SECURITY_POLICY}
-    return web.Response(text=text, content_type="text/html", headers=headers)
+    return web.Response(body=found.body, headers={**headers, "Content-Type": found.content_type})
 
 
 def _is_direct_api_request(request: web.BaseRequest) -> bool:

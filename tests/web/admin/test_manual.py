@@ -6,7 +6,9 @@ import re
 
 import pytest
 
-from garage_lite.web.admin.manual import PATH, manual_page, pages, resolve_link
+from garage_lite.web.admin.manual import PATH, images, manual_page, pages, resolve_link, resource
+from garage_lite.web.admin.manual_search import RESULTS_MAX
+from garage_lite.web.admin.markdown import anchor_of, sections
 
 
 def followed(start: str) -> dict[str, str]:
@@ -50,3 +52,45 @@ def test_where_links_lead() -> None:
     assert resolve_link("limits", "#memory") == "#memory"
     for nowhere in ("../../../LICENSE", "gone.md", "javascript:alert(1)", "//evil.example/x.md"):
         assert resolve_link("limits", nowhere) is None
+
+
+def shown(query):
+    return resource(PATH, query).body.decode()
+
+
+def results(query):
+    return re.findall(r'<li><a href="(/manual/[^"]+#[^"]*)"', shown(query))
+
+
+def test_the_sidebar_lists_every_page_and_marks_the_current_one():
+    sidebar = manual_page(PATH + "backup").partition("<nav")[2]
+    listed = re.findall(r'href="/manual/([^"]+)"', sidebar)
+    assert sorted(listed) == sorted(name for name in pages() if "/" not in name and name != "index")
+    assert re.findall(r'href="([^"]+)" aria-current', sidebar) == ["/manual/backup"]
+
+
+def test_search_ignores_case_and_ranks_headings_first():
+    assert results("“Pack FILES”?")[0] == "/manual/concepts#pack-files"
+    assert results("restic")[0] == "/manual/applications/restic#restic"
+    assert results("restic zzzz") == results("?") == []
+    assert len(results("the")) == RESULTS_MAX
+
+
+def test_every_section_that_search_can_find_has_its_anchor():
+    for name, file in pages().items():
+        page = manual_page(PATH + name)
+        for heading, _ in sections(file.read_text()):
+            assert f'id="{anchor_of(heading)}"' in page, (name, heading)
+
+
+def test_a_query_stays_text_and_is_bounded():
+    assert "<script" not in shown('"><script>alert(1)</script>')
+    assert "x" * 101 not in shown("x" * 8000)
+
+
+def test_every_image_is_shown_and_served():
+    used = re.findall(r'<img src="([^"]+)"', "".join(followed(PATH).values()))
+    assert set(used) == {PATH + name for name in images()} != set()
+    for path in used:
+        assert resource(path, "").body.startswith(b"\x89PNG")
+    assert resource(PATH + "images/../index.md", "") is None

@@ -35,14 +35,14 @@ def shown(text: str) -> str:
         ),
         (
             "| a | b |\n|---|---|\n| `x \\| y` | |",
-            "<table><thead><tr><th>a</th><th>b</th></tr></thead>"
+            '<table tabindex="0"><thead><tr><th>a</th><th>b</th></tr></thead>'
             "<tbody><tr><td><code>x | y</code></td><td></td></tr></tbody></table>",
         ),
-        ("| | |\n|---|---|\n| c |", "<table><tbody><tr><td>c</td></tr></tbody></table>"),
+        ("| | |\n|---|---|\n| c |", '<table tabindex="0"><tbody><tr><td>c</td></tr></tbody></table>'),
     ],
 )
 def test_forms(text: str, html: str | None) -> None:
-    code = "<pre><code>a  &lt;b&gt;\n# no heading\n</code></pre>\n<p>c</p>"
+    code = '<pre tabindex="0"><code>a  &lt;b&gt;\n# no heading\n</code></pre>\n<p>c</p>'
     assert shown(text) == (code if html is None else html)
 
 
