@@ -66,7 +66,7 @@ def test_set_up_is_one_line_each() -> None:
 
 
 def test_s3_operations() -> None:
-    table = section(PAGES["s3.md"], "What is there")
+    table = section(PAGES["s3.md"], "Supported operations")
     claimed = " ".join(cells[1] for cells in rows(table)).split()
     assert sorted(claimed) == sorted(name for name, each in OPERATIONS.items() if each.implemented)
     for name, text in EVERYTHING.items():
@@ -199,7 +199,7 @@ def test_limits() -> None:
         "one item with all its concurrent values": f"{limits.K2V_ITEM_BYTES_MAX // KIB} KiB",
         "a partition key or a sort key": f"{limits.K2V_KEY_BYTES_MAX:,} bytes",
         "a request for several items": f"{limits.K2V_JSON_BYTES_MAX // MIB} MiB",
-        "the items of one answer": f"{limits.K2V_RESPONSE_BYTES_MAX // MIB} MiB",
+        "the items of one response": f"{limits.K2V_RESPONSE_BYTES_MAX // MIB} MiB",
         "polls waiting at one node": f"{limits.K2V_POLLS_MAX}",
     }
     memory = f"{limits.MEMORY_BYTES // MIB} MiB"
