@@ -103,11 +103,11 @@ def opened(browser: Browser, **options: Any) -> Iterator[tuple[Page, Watched]]:
         context.close()
 
 
-def picture(page: Page, name: str) -> None:
+def picture(page: Page, name: str, *, full_page: bool = True) -> None:
     """Save a screenshot of the page if SCREENSHOTS is set."""
     if SCREENS is not None:
         Path(SCREENS).mkdir(parents=True, exist_ok=True)
-        page.screenshot(path=f"{SCREENS}/{name}.png", full_page=True)
+        page.screenshot(path=f"{SCREENS}/{name}.png", full_page=full_page)
 
 
 def check_accessible(page: Page) -> None:

@@ -62,7 +62,7 @@ border-bottom:1px solid var(--line)}
 """
 _DIGEST: Final = base64.b64encode(sha256(STYLE.encode()).digest()).decode()
 CONTENT_SECURITY_POLICY: Final = (
-    f"default-src 'none'; style-src 'sha256-{_DIGEST}'; img-src 'self'; base-uri 'none';"
+    f"default-src 'none'; style-src 'sha256-{_DIGEST}'; img-src 'self' data:; base-uri 'none';"
     " form-action 'self'; frame-ancestors 'none'"
 )
 
@@ -127,6 +127,7 @@ def _document(title: str, content: str, current: str = "", query: str = "") -> s
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
+        '<link rel="icon" href="data:,">'
         f"<title>{escape(title)} – Garage Lite</title><style>{STYLE}</style></head><body>"
         f'<header><a href="{PATH}">Manual</a><a href="/">Console</a>'
         f'<form role="search" action="{PATH}"><input type="search" name="q" value="{escape(query)}"'

@@ -34,7 +34,9 @@ def search(pages: Iterable[tuple[str, str]], query: str) -> list[Hit]:
         for heading, text in sections(source):
             lower = text.lower()
             scores = [
-                10 * (word in heading.lower()) + 5 * (word in title.lower()) + min(lower.count(word), 4)
+                10 * (word in heading.lower())
+                + 5 * (word in title.lower())
+                + min(lower.count(word), 4)
                 for word in words
             ]
             if scores and all(scores):

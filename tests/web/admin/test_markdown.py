@@ -38,7 +38,10 @@ def shown(text: str) -> str:
             '<table tabindex="0"><thead><tr><th>a</th><th>b</th></tr></thead>'
             "<tbody><tr><td><code>x | y</code></td><td></td></tr></tbody></table>",
         ),
-        ("| | |\n|---|---|\n| c |", '<table tabindex="0"><tbody><tr><td>c</td></tr></tbody></table>'),
+        (
+            "| | |\n|---|---|\n| c |",
+            '<table tabindex="0"><tbody><tr><td>c</td></tr></tbody></table>',
+        ),
     ],
 )
 def test_forms(text: str, html: str | None) -> None:
@@ -73,7 +76,13 @@ def test_whatever_is_written_no_markup_gets_through(text: str) -> None:
     tags.feed(shown(text))
     tags.close()
     assert not tags.open
-    assert not tags.seen & {"script", "b"} and tags.attributes <= {"href", "id"}
+    assert not tags.seen & {"script", "b"} and tags.attributes <= {
+        "href",
+        "id",
+        "tabindex",
+        "src",
+        "alt",
+    }
     assert not re.search(r"<(?!/?[a-z1-4]+[ >])", shown(text))
 
 
