@@ -99,7 +99,7 @@ def test_the_old_version_comes_back_where_the_new_one_ends(
     node.stop()
 
 
-@pytest.mark.parametrize("outcome", ["has replaced 0.1.0", "0.1.0 runs again"])
+@pytest.mark.parametrize("outcome", ["has replaced 0.1.0", "rolled back to 0.1.0"])
 def test_a_reload_does_not_end_a_trial(node: ProgramNode, release: Path, outcome: str) -> None:
     node.stop()
     node.hold_file.touch()
@@ -108,14 +108,14 @@ def test_a_reload_does_not_end_a_trial(node: ProgramNode, release: Path, outcome
     assert node.process is not None and node.running_version() == NEW
     _, launcher, *_, child = family(node.process.pid)
     os.kill(launcher, signal.SIGHUP)
-    if "again" in outcome:
+    if "rolled back" in outcome:
         os.kill(child, signal.SIGKILL)
     node.hold_file.unlink()
     until = time.monotonic() + READY_SECONDS_MAX
     while outcome not in node.log.read_text():
         assert time.monotonic() < until, node.log_tail()
         time.sleep(0.05)
-    assert node.running_version() == node.version() == (OLD if "again" in outcome else NEW)
+    assert node.running_version() == node.version() == (OLD if "rolled back" in outcome else NEW)
     assert "A signal ended the trial" not in node.log.read_text()
     node.stop()
 

@@ -133,15 +133,15 @@ def _mail(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
     user, password = fields.optional_text("user") or "", fields.optional_text("password")
     sender, to = fields.text("sender"), fields.texts("to")
     if not _HOST.fullmatch(host) or port > 65_535:
-        raise bad_request("mail.host and mail.port must be those of a mail server")
+        raise bad_request("mail.host and mail.port must be a valid host name and port")
     if not 0 < len(to) <= RECEIVERS_MAX:
-        raise bad_request(f"mail.to must name 1 to {RECEIVERS_MAX} receivers")
+        raise bad_request(f"mail.to must have 1 to {RECEIVERS_MAX} recipients")
     if not all(_ADDRESS.fullmatch(address) for address in (sender, *to)):
         raise bad_request("mail.sender and mail.to must be e-mail addresses")
     if password is None and (host, user) == (before.get("host"), before.get("user")):
         password = before["password"]  # the API hides it, so a form cannot resubmit it
     if password and security == "none":
-        raise bad_request("a password is sent over an encrypted connection only")
+        raise bad_request("a password can only be sent over an encrypted connection")
     return {
         **{"host": host, "port": port, "security": security, "user": user},
         **{"password": password or "", "sender": sender, "to": to},

@@ -52,7 +52,7 @@ async def pair_with(
     not on the local network.
     """
     if not is_local_client(target.host, ()):
-        raise InvalidArgument("A new box can only be taken in from its own network.")
+        raise InvalidArgument("A new box can only be added from its own network.")
     mesh = node.admin.mesh
     if mesh is None:
         raise AdminError(
@@ -118,7 +118,7 @@ def _parse_response(raw: bytearray) -> dict[str, Any]:
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise Unavailable("What answers there is no box of Garage Lite.")
+        raise Unavailable("The device at that address is not a Garage Lite box.")
     return found
 
 

@@ -113,7 +113,7 @@ def _require_pairable(ctx: RequestContext) -> str:
         raise AdminError("AccessDenied", ctx.t("claim.far"))
     code = ctx.console.account.setup_code()
     if code is None or not ctx.console.is_new:
-        raise AdminError("AccessDenied", "This node belongs to somebody already.")
+        raise AdminError("AccessDenied", "This node has already been set up.")
     return code
 
 

@@ -102,7 +102,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
         name for name, target in access_key.local_aliases.items() if target == bucket.id.hex()
     ]
     if not names:
-        raise bad_request("the bucket has no name by which a link could lead to it")
+        raise bad_request("the bucket has no alias that a link could use")
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"
     now_s = ctx.node.s3.clock.now_us() // 1_000_000
     region = ctx.node.s3.settings.region
