@@ -30,7 +30,7 @@ export function NumberInput({ type, min = -Infinity, max = Infinity, step, onVal
     let message = problem ? t(`number.${problem}`) : "";
     if (value !== "" && value < Number(min)) message = t("number.min", { limit: shown(min) });
     if (value !== "" && value > Number(max)) message = t("number.max", { limit: shown(max) });
-    if (value === "") input.value = "";
+    if (value === "" && input.value) input.value = ""; // Blanks must not satisfy `required`.
     input.setCustomValidity(message);
     return message ? null : value;
   };
