@@ -21,6 +21,17 @@ _STATM: Final = "/proc/self/statm"
 """Memory usage in pages. The second field is the resident set, and the third is its file-backed
 part. See proc(5)."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+CA_BUNDLES: Final = (
+    "/usr/lib/ssl/cert.pem",  # where Debian's OpenSSL looks by itself
+    "/etc/ssl/certs/ca-certificates.crt",  # Arch, Gentoo, NixOS
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # Fedora, RHEL
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",  # openSUSE
+    "/etc/ssl/certs/ca-bundle.crt",
+    "/etc/ssl/cert.pem",
+)
+_CALENDAR_CYCLE_SECONDS: Final = 146_097 * 86_400
+"""The Gregorian calendar repeats every 400 years."""
 _OPEN_FILES: Final = 65_536
 _ID_BYTES: Final = 16
 """The length of a version id."""
@@ -70,7 +81,34 @@ def minute_of_day(now_us: int) -> int:
 
 def offset_ms(at_ms: int) -> int:
     """Return the local time zone's offset from UTC at the given time."""
-    return time.localtime(at_ms // 1000).tm_gmtoff * 1000
+    try:
+        return time.localtime(at_ms // 1000).tm_gmtoff * 1000
+    except OverflowError:  # time_t has 32 bits in the armhf build
+        return time.localtime(_before_2038(at_ms // 1000)).tm_gmtoff * 1000
+
+
+def _before_2038(seconds: int) -> int:
+    """Return the same date and time in the last year before 2038 that has the same calendar."""
+    import calendar
+    from datetime import UTC, datetime, timedelta
+
+    moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds % _CALENDAR_CYCLE_SECONDS)
+    february = calendar.monthrange(moment.year, 2)  # its first weekday and its length
+    year = max(each for each in range(2010, 2038) if calendar.monthrange(each, 2) == february)
+    return int(moment.replace(year=year).timestamp())
+
+
+def find_certificate_authorities() -> None:
+    """Point OpenSSL, and the programs that this process starts, to the system's CA bundle.
+
+    The single file contains Debian's OpenSSL, which looks only in /usr/lib/ssl. Call this before
+    importing aiohttp, which creates its default TLS context on import.
+    """
+    if "SSL_CERT_FILE" in os.environ or "SSL_CERT_DIR" in os.environ:
+        return
+    bundle = next(filter(os.path.isfile, CA_BUNDLES), None)
+    if bundle is not None and bundle != CA_BUNDLES[0]:
+        os.environ["SSL_CERT_FILE"] = bundle
 
 
 def usable_cores() -> int:

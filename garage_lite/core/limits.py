@@ -20,6 +20,7 @@ METADATA_BYTES_MAX: Final = 2 * KIB
 PUT_BYTES_MAX: Final = 5 * GIB
 """Maximum size of one PUT, one copy or one part."""
 OBJECT_BYTES_MAX: Final = 5 * TIB
+"""Lower than AWS's limit of 50 TB."""
 PART_NUMBER_MAX: Final = 10_000
 LIST_KEYS_MAX: Final = 1000
 DELETE_KEYS_MAX: Final = 1000

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -148,7 +148,9 @@ def expiry(context: Context) -> dict[str, Any]:
     try:
         milliseconds = parse_duration_ms(text)
         end = SystemClock().now_us() / 1e6 + milliseconds / 1e3
-        return {"expiration": datetime.fromtimestamp(end, UTC).isoformat(timespec="milliseconds")}
+        # Not `fromtimestamp`, which stops in 2038 where time_t has 32 bits.
+        moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=end)
+        return {"expiration": moment.isoformat(timespec="milliseconds")}
     except (ValueError, OverflowError, OSError) as error:
         raise CommandFailed(f"Invalid duration passed for --expires-in parameter: {error}") from (
             error

@@ -17,6 +17,7 @@ from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.system import find_certificate_authorities
 
 
 def expand_paths(values: Values, arguments: Iterable[Option | Positional]) -> None:
@@ -31,6 +32,7 @@ def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
 
     A synchronous function receives the Context. An async function also receives the node's Api.
     """
+    find_certificate_authorities()
     module, _, name = target.partition(":")
     function = getattr(importlib.import_module(f"garage_lite.cli.{module}"), name)
     try:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
 from garage_lite.cli.shell.terminal import printable
+from garage_lite.system import offset_ms
 from garage_lite.units import format_size
 
 Row = Sequence[str]
@@ -58,7 +59,12 @@ def capacity(size: int | None) -> str:
 
 def local_time(text: str | None) -> datetime | None:
     """Parse an RFC 3339 timestamp and convert it to the local time zone."""
-    return None if text is None else datetime.fromisoformat(text).astimezone()
+    if text is None:
+        return None
+    moment = datetime.fromisoformat(text)
+    # Not `astimezone()` alone, which stops in 2038 where time_t has 32 bits.
+    offset = timedelta(milliseconds=offset_ms(int(moment.timestamp() * 1000)))
+    return moment.astimezone(timezone(offset))
 
 
 def format_time(text: str | None, missing: str = "") -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 from zlib import compressobj, crc32, decompressobj
 
@@ -143,7 +143,7 @@ class ZipStream:
 
 
 def _dos_time(modified_ms: int) -> tuple[int, int]:
-    when = datetime.fromtimestamp(modified_ms / 1000, UTC)
+    when = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=modified_ms)
     if not 1980 <= when.year <= 2107:
         return 0, 0x21
     day = (when.year - 1980) << 9 | when.month << 5 | when.day

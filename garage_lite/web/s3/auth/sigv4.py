@@ -16,7 +16,7 @@ from __future__ import annotations
 import hmac
 import re
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from hashlib import sha256
@@ -152,7 +152,8 @@ def seconds_of(timestamp: str) -> int | None:
 
 def iso_time(seconds: int) -> str:
     """Format a time like `2026-01-31T23:59:59Z`."""
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)  # also beyond time_t
+    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def canonical_request(

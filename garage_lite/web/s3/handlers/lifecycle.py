@@ -1,4 +1,4 @@
-"""Lifecycle: the bucket's rules in S3's XML, and the x-amz-expiration header.
+"""Lifecycle: the bucket's rules in S3's XML, and the headers that announce their effect.
 
 Transitions are not supported. A rule that has one is rejected entirely, because applying only the
 rest of it would delete too much.
@@ -18,6 +18,7 @@ from garage_lite.core.model.lifecycle import (
     expiry,
     read_date,
     rules_for,
+    upload_expiry,
 )
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import document, from_attributes, from_document
@@ -267,3 +268,16 @@ def expiration_headers(
     rule_id = due.rule_id.replace("\\", "\\\\").replace('"', '\\"')
     when = http_date(due.at_ms // 1000)
     return [("x-amz-expiration", f'expiry-date="{when}", rule-id="{rule_id}"')]
+
+
+def abort_headers(
+    context: S3Context, bucket: Bucket, key: bytes, started_ms: int
+) -> list[tuple[str, str]]:
+    """Return x-amz-abort-date and x-amz-abort-rule-id, if a rule will abort the upload."""
+    due = upload_expiry(rules_for(bucket.lifecycle.value, key), started_ms, context.calendar)
+    if due is None:
+        return []
+    return [
+        ("x-amz-abort-date", http_date(due.at_ms // 1000)),
+        ("x-amz-abort-rule-id", due.rule_id),
+    ]

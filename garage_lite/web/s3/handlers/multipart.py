@@ -23,7 +23,7 @@ from garage_lite.core.store.objects.checksums import DIGEST_BYTES
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
-from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.lifecycle import abort_headers, expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -83,6 +83,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             ("x-amz-checksum-type", upload.checksum_type.name),
         ]
     headers += encryption_headers(upload.meta.encryption)
+    headers += abort_headers(context, request.bucket, request.key, upload.started_ms)
     return xml_response(
         "InitiateMultipartUploadResult",
         f"<Bucket>{escape(request.bucket_name or '')}</Bucket>"
@@ -302,6 +303,7 @@ async def list_parts(context: S3Context, request: S3Request) -> HttpResponse:
         + f"<NextPartNumberMarker>{last}</NextPartNumberMarker>"
         + f"<MaxParts>{limit}</MaxParts><IsTruncated>{xml_bool(truncated)}</IsTruncated>"
         + f"{kind}{parts}",
+        *abort_headers(context, request.bucket, request.key, upload.started_ms),
     )
 
 

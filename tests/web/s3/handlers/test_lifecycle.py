@@ -204,3 +204,16 @@ async def test_a_rule_may_be_about_tags(w: S3World) -> None:
         assert ("x-amz-expiration" in put.headers) == goes
     await w.call("DELETE", "/bucket/k", "tagging=")
     assert "x-amz-expiration" not in (await w.call("HEAD", "/bucket/k")).headers
+
+
+async def test_an_upload_announces_when_a_rule_aborts_it(w: S3World) -> None:
+    body = configuration(rule(f"<ID>old&#10;x-added: 1</ID>{ABORT}", where="<Prefix>go/</Prefix>"))
+    await w.call("PUT", "/bucket", "lifecycle=", body=body)
+    begun = await w.call("POST", "/bucket/go/1", "uploads=")
+    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+    listed = await w.call("GET", "/bucket/go/1", f"uploadId={upload}")
+    today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+    for answer in (begun, listed):
+        assert answer.headers["x-amz-abort-rule-id"] == "old x-added: 1"
+        assert (parsedate_to_datetime(answer.headers["x-amz-abort-date"]) - today).days in (7, 8)
+    assert "x-amz-abort-date" not in (await w.call("POST", "/bucket/stay", "uploads=")).headers

@@ -1,0 +1,57 @@
+"""Tests what differs between platforms: the width of time_t and the place of the CA bundle."""
+
+from __future__ import annotations
+
+import os
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from garage_lite import system
+from garage_lite.cli.shell.tables import format_time
+
+
+@pytest.fixture
+def paris_with_32_bits():
+    real = time.localtime
+
+    def narrow(seconds):
+        if not -(2**31) <= seconds < 2**31:
+            raise OverflowError("timestamp out of range for platform time_t")
+        return real(seconds)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        time.tzset()
+        patch.setattr(time, "localtime", narrow)
+        yield real
+    time.tzset()
+
+
+@pytest.mark.parametrize("year", [2038, 2040, 2041, 2100, 9999])
+def test_the_offset_is_right_beyond_2038(paris_with_32_bits, year):
+    start = int(datetime(year, 1, 1, 12, tzinfo=UTC).timestamp())
+    for seconds in range(start, start + 365 * 86_400, 86_400):
+        assert system.offset_ms(seconds * 1000) == paris_with_32_bits(seconds).tm_gmtoff * 1000
+
+
+def test_a_time_beyond_2038_is_shown(paris_with_32_bits):
+    assert format_time("2050-07-01T10:00:00Z") == "2050-07-01 12:00:00 +02:00"
+
+
+@pytest.mark.parametrize(
+    ("on_debian", "given", "is_set"),
+    [(False, {}, True), (True, {}, False), (False, {"SSL_CERT_DIR": "/own"}, False)],
+)
+def test_a_ca_bundle_is_found_unless_one_is_known(
+    tmp_path, monkeypatch, on_debian, given, is_set
+):
+    built_in, bundle = tmp_path / "cert.pem", tmp_path / "bundle.pem"
+    bundle.touch()
+    if on_debian:
+        built_in.touch()
+    monkeypatch.setattr(system, "CA_BUNDLES", (str(built_in), str(bundle)))
+    monkeypatch.setattr(os, "environ", dict(given))
+    system.find_certificate_authorities()
+    assert os.environ.get("SSL_CERT_FILE") == (str(bundle) if is_set else None)
