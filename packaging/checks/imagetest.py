@@ -4,27 +4,32 @@
     python3 packaging/check.py imagetest dist/garage-lite-0.1.0-amd64.img.xz
 
 The image is written to a larger disk and booted in QEMU. The test then acts as the user: it puts
-settings on the card, reads the setup code from the screen, completes the wizard, stores objects,
-cuts the power and boots again. The guest has no access to other hosts. The Raspberry Pi's boot
-firmware (see `machines.py`) and real Wi-Fi cards are not tested.
+settings on the card, reads the setup code from the screen, completes the wizard, stores objects on
+a USB disk, joins a Wi-Fi in the console, unplugs and reconnects the disk, cuts the power, boots
+again and resets the password by the card. An internal disk must stay unchanged throughout.
+
+The guest has no access to other hosts. The Raspberry Pi's boot firmware (see `machines.py`) and
+real Wi-Fi cards are not tested.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import hashlib
 import http.client
 import json
 import lzma
 import re
 import secrets
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -37,14 +42,16 @@ from image.system import CARD_TEMPLATE
 from selftest import Failure, Reply, exchange, found, require
 
 DISK_GIB: Final = 8
-PLUGGED: Final = "11111111-2222-3333-4444-555555555555"
-"""The file system UUID of a second disk, which stands for one that the user plugs in."""
-PLUGGED_GIB: Final = 4
+USB_GIB: Final = 4
+USB_DEVICE: Final = "usb-storage,id=usb-disk,drive=usb-image"
+INTERNAL_MIB: Final = 64
+RESET_CODE: Final = "4815-1623"
 START_SECONDS_MAX: Final = 900
 """Everything is emulated, on a machine that may be busy."""
 NAME: Final = "garage-7"
 TOOLS: Final = {
     "mkfs.ext4": "e2fsprogs",
+    "debugfs": "e2fsprogs",
     "ssh": "openssh-client",
     "mcopy": "mtools",
     "sfdisk": "fdisk",
@@ -57,19 +64,22 @@ ssid = "Café"
 password = "correct horse"
 """
 
-JOIN_WIFI: Final = """\
+START_ROUTER: Final = """\
 set -e
 modprobe mac80211_hwsim radios=2
-printf '%s\\n' 'network={' mode=2 frequency=2412 'ssid="Café"' key_mgmt=WPA-PSK \\
-    'psk="correct horse"' '}' >/run/router.conf
+printf '%s\\n' 'network={{' mode=2 frequency=2412 'ssid="{network}"' key_mgmt=WPA-PSK \\
+    'psk="{password}"' '}}' >/run/router.conf
 timeout 60 sh -c 'until [ -e /sys/class/net/wlan1 ]; do sleep 1; done'
 wpa_supplicant -B -i wlan1 -c /run/router.conf -P /run/router.pid
-timeout 300 sh -c 'until grep -qx up /sys/class/net/wlan0/operstate; do sleep 1; done'
-kill "$(cat /run/router.pid)"
-modprobe -r mac80211_hwsim
 """
 """Creates two simulated Wi-Fi cards. One is the access point, and the image must join with the
 other.
+"""
+AWAIT_WIFI: Final = """\
+set -e
+timeout 300 sh -c 'until grep -qx up /sys/class/net/wlan0/operstate; do sleep 1; done'
+kill "$(cat /run/router.pid)"
+modprobe -r mac80211_hwsim
 """
 
 
@@ -89,17 +99,25 @@ class Box:
         with lzma.open(image) as packed, self.disk.open("wb") as file:
             shutil.copyfileobj(packed, file, disk.MIB)
             file.truncate(DISK_GIB << 30)
-        self.plugged = directory / "plugged.img"
-        with self.plugged.open("wb") as file:
-            file.truncate(PLUGGED_GIB << 30)
-        environment.run(["mkfs.ext4", "-q", "-U", PLUGGED, self.plugged])
+        self.usb, self.internal = directory / "usb.img", directory / "internal.img"
+        for path, size in ((self.usb, USB_GIB << 30), (self.internal, INTERNAL_MIB << 20)):
+            with path.open("wb") as file:
+                file.truncate(size)
+            environment.run(["mkfs.ext4", "-q", "-L", f"old-{path.stem}", path])
+        # As on a hibernated system: even a read-only mount would replay the journal.
+        environment.run(["debugfs", "-w", "-R", "feature needs_recovery", self.internal])
+        self.monitor = directory / "monitor"
+        self.cookie = ""
         environment.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
 
     def prepare(self) -> None:
         """Write a settings file onto the card, as a user would."""
         key = (self.directory / "key.pub").read_text().strip()
-        written = self.directory / CARD_TEMPLATE.name
-        written.write_text(SETTINGS.format(name=NAME, key=key))
+        self.put_on_card(CARD_TEMPLATE.name, SETTINGS.format(name=NAME, key=key))
+
+    def put_on_card(self, name: str, text: str) -> None:
+        written = self.directory / name
+        written.write_text(text)
         card = f"{self.disk}@@{machines.card_offset(self.disk)}"
         environment.run(["mcopy", "-o", "-i", card, written, "::/"])
 
@@ -111,8 +129,12 @@ class Box:
             for port, inside in zip(self.ports, (80, 3900, 22), strict=True)
         ]
         words = (
-            *("-drive", f"if=virtio,format=raw,file={self.disk}"),
-            *("-drive", f"if=virtio,format=raw,file={self.plugged}"),
+            *("-drive", f"if=none,id=system,format=raw,file={self.disk}"),
+            *("-device", "virtio-blk-pci,drive=system,bootindex=0"),
+            *("-drive", f"if=virtio,format=raw,file={self.internal}"),
+            *("-blockdev", f"driver=file,node-name=usb-image,filename={self.usb}"),
+            *("-device", "qemu-xhci", "-device", USB_DEVICE),
+            *("-qmp", f"unix:{self.monitor},server=on,wait=off"),
             *("-nic", ",".join(["user", "model=virtio-net-pci", "restrict=on", *forwards])),
             *("-serial", f"file:{self.console}"),
         )
@@ -168,6 +190,59 @@ class Box:
                     raise
                 time.sleep(5)
 
+    def change_hardware(self, command: str) -> None:
+        """Run a command of QEMU's monitor."""
+        requests = (
+            {"execute": "qmp_capabilities"},
+            {"execute": "human-monitor-command", "arguments": {"command-line": command}},
+        )
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(START_SECONDS_MAX)
+            connection.connect(str(self.monitor))
+            with connection.makefile() as lines:
+                for request in requests:
+                    connection.sendall(json.dumps(request).encode())
+                    replies = (json.loads(line) for line in lines)
+                    reply = next(each for each in replies if each.keys() & {"return", "error"})
+                    require(reply.get("return") in ({}, ""), f"{command}: {reply}")
+
+    def get(self, path: str) -> Reply:
+        return exchange(self.ports.console, "GET", path, {"Cookie": self.cookie})
+
+    def post(self, path: str, content_type: str, body: str, status: int) -> Reply:
+        origin = f"http://127.0.0.1:{self.ports.console}"
+        headers = {"Origin": origin, "Cookie": self.cookie, "Content-Type": content_type}
+        reply = exchange(self.ports.console, "POST", path, headers, body.encode())
+        require(reply.status == status, f"{path}: {reply.status} {reply.body[-2000:]!r}")
+        return reply
+
+    def submit(self, page: str, fields: dict[str, str]) -> Reply:
+        """Submit a page of the wizard."""
+        form = urllib.parse.urlencode(fields)
+        return self.post(f"/setup/{page}", "application/x-www-form-urlencoded", form, 303)
+
+    def ask(self, path: str, **fields: Any) -> Any:
+        return json.loads(self.post(path, "application/json", json.dumps(fields), 200).body)
+
+    def claim(self, code: str) -> None:
+        reply = self.submit("claim", {"code": code, "password": secrets.token_urlsafe(24)})
+        self.cookie = reply.headers["set-cookie"].partition(";")[0]
+
+    def until(self, what: str, is_reached: Callable[[], bool]) -> None:
+        """Wait for a condition, also while the service restarts."""
+        last = time.monotonic() + START_SECONDS_MAX
+        while True:
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if is_reached():
+                    return
+            if time.monotonic() > last:
+                raise Failure(f"{what}: timed out\n{self.run('journalctl -b -n 80 --no-pager')}")
+            time.sleep(1)
+
+    def until_node(self) -> None:
+        self.until("the node starts", lambda: self.get("/v2/GetClusterHealth").status == 200)
+        self.until("S3 answers", lambda: exchange(self.ports.s3, "GET", "/").status > 0)
+
     def run(self, command: str) -> str:
         """Run a command on the machine as root, and return its output."""
         options = ("StrictHostKeyChecking=no", f"UserKnownHostsFile={self.directory}/known")
@@ -199,14 +274,15 @@ def check_first_start(box: Box) -> str:
     addresses = re.findall(r"http://(\S+)/", card)
     require(addresses[0] == f"{NAME}.local" and len(addresses) > 1, f"found at {addresses}")
     check_system(box)
-    box.run(JOIN_WIFI)
+    box.run(START_ROUTER.format(network="Café", password="correct horse"))
+    box.run(AWAIT_WIFI)
     told = box.run("journalctl -b -u avahi-daemon --no-pager")
     require(f"Host name is {NAME}.local" in told and "conflict" not in told, f"avahi: {told}")
     return code
 
 
 def check_system(box: Box) -> None:
-    """Check the settings for unattended use: few writes, updates, the clock and new disks."""
+    """Check the settings for unattended use: few writes, updates, the clock and the disks."""
     options = box.run("findmnt --noheadings --output OPTIONS /")
     require("noatime" in options and "commit=60" in options, f"the root is mounted {options}")
     updates = box.run("apt-config dump APT::Periodic::Unattended-Upgrade")
@@ -218,49 +294,65 @@ def check_system(box: Box) -> None:
     box.run("test /etc/machine-id -nt /usr/lib/clock-epoch")
     # The Raspberry Pi's Wi-Fi firmware. Its package also covers many PCs.
     box.run("test -e /usr/lib/firmware/brcm/brcmfmac43455-sdio.bin")
-    place = f"/media/{PLUGGED}"
-    box.run(f"timeout 300 sh -c 'until [ -d {place}/garage-lite ]; do sleep 1; done'")
-    owner = box.run(f"stat --format='%U %a' {place}/garage-lite")
-    require(owner == "garage-lite 750", f"the folder on the plugged disk belongs to {owner}")
+    box.run("smartctl --version")
+    lid = box.run(
+        "busctl get-property org.freedesktop.login1 /org/freedesktop/login1"
+        " org.freedesktop.login1.Manager HandleLidSwitch"
+    )
+    require("ignore" in lid, f"a closed lid: {lid}")
+    mounted = box.run("lsblk --noheadings --output LABEL,MOUNTPOINTS | grep old-")
+    require("/" not in mounted, f"disks are mounted that nobody chose: {mounted}")
 
 
 def set_up(box: Box, code: str) -> None:
-    """Go through the wizard, then make a key and a bucket for the self-test's requests."""
-    origin = {"Origin": f"http://127.0.0.1:{box.ports.console}"}
-    steps: tuple[tuple[str, dict[str, str]], ...] = (
-        ("claim", {"code": code, "password": secrets.token_urlsafe(24)}),
-        ("storage", {"place": "/var/lib/garage-lite/storage"}),
-        ("cluster", {"cluster": "new"}),
-        ("place", {"name": "box", "zone": "home"}),
-    )
-    for page, fields in steps:
-        if page == "storage":
-            shown = exchange(box.ports.console, "GET", "/setup/storage", origin)
-            require(PLUGGED.encode() in shown.body, "the plugged disk is not offered")
-        headers = {**origin, "Content-Type": "application/x-www-form-urlencoded"}
-        form = urllib.parse.urlencode(fields).encode()
-        reply = exchange(box.ports.console, "POST", f"/setup/{page}", headers, form)
-        require(reply.status == 303, f"{page}: {reply.status} {reply.body[-2000:]!r}")
-        if page == "claim":
-            origin["Cookie"] = reply.headers["set-cookie"].partition(";")[0]
-
-    def ask(operation: str, **fields: Any) -> Any:
-        headers = {**origin, "Content-Type": "application/json"}
-        body = json.dumps(fields).encode()
-        reply = exchange(box.ports.console, "POST", f"/v2/{operation}", headers, body)
-        require(reply.status == 200, f"{operation}: {reply.status} {reply.body!r}")
-        return json.loads(reply.body)
-
+    """Go through the wizard, erasing the USB disk, then make a key and a bucket for the self-test's
+    requests."""
+    box.run("systemctl reload garage-lite")
+    box.claim(code)
+    require(box.run("systemctl show -P NRestarts garage-lite") == "0", "the service restarted")
+    require(box.get("/setup/backup").status == 200, "no search for backups")  # reads every disk
+    shown = box.get("/setup/storage").body
+    require(b":reused" in shown, "a Linux disk can't be used with its files")
+    place = found(rb'value="(disk:sda-[0-9a-f]+)"', shown)
+    box.submit("storage", {"place": place, "erase-sda": "sda"})
+    box.submit("cluster", {"cluster": "new"})
+    box.submit("place", {"name": "box", "zone": "home"})
     key = selftest.ACCESS_KEY
-    ask("ImportKey", accessKeyId=key, secretAccessKey=selftest.SECRET_KEY, name="test")
-    bucket = ask("CreateBucket", globalAlias=selftest.BUCKET)["id"]
+    box.ask("/v2/ImportKey", accessKeyId=key, secretAccessKey=selftest.SECRET_KEY, name="test")
+    bucket = box.ask("/v2/CreateBucket", globalAlias=selftest.BUCKET)["id"]
     rights = {"read": True, "write": True, "owner": False}
-    ask("AllowBucketKey", bucketId=bucket, accessKeyId=key, permissions=rights)
+    box.ask("/v2/AllowBucketKey", bucketId=bucket, accessKeyId=key, permissions=rights)
+
+
+def check_console(box: Box) -> None:
+    """The console joins a Wi-Fi that the card did not name, and gives a support report."""
+    box.run(START_ROUTER.format(network="Attic", password="battery staple"))
+    require(json.loads(box.get("/api/box").body)["wifi"], "the console sees no Wi-Fi card")
+    box.ask("/api/box/wifi", network="Attic", passphrase="battery staple", country="DE")
+    box.run(AWAIT_WIFI)
+    print("  the console joins a Wi-Fi", flush=True)
+    report = box.get("/api/box/report").body
+    require(b"is ready, node" in report, f"the report lacks the node's log: {report[-2000:]!r}")
+    require(b"battery staple" not in report, "the report has the Wi-Fi's password")
+
+
+def check_replugged_disk(box: Box) -> None:
+    """The console says that the data disk is missing, and the node returns with the disk."""
+    box.change_hardware("device_del usb-disk")
+    box.until("the disk is missed", lambda: b"not connected" in box.get("/").body)
+    box.change_hardware(f"device_add {USB_DEVICE}")
+    box.until_node()
+    print("  the node returns with its re-plugged disk", flush=True)
+
+
+def digest(path: Path) -> bytes:
+    return hashlib.sha256(path.read_bytes()).digest()
 
 
 def prove(image: Path, directory: Path) -> None:
     box, arch = Box(image, directory), architecture(image)
     box.prepare()
+    internal = digest(box.internal)
     if arch == "amd64":
         ways = machines.pc(directory)
     else:
@@ -275,9 +367,22 @@ def prove(image: Path, directory: Path) -> None:
             if not number:
                 set_up(box, check_first_start(box))
                 selftest.check_writes(box.ports.s3)
+                check_console(box)
+                check_replugged_disk(box)
+            else:
+                box.claim(RESET_CODE)
+                print("  a file on the card resets the password", flush=True)
+                box.until_node()
             selftest.check_reads(box.ports.s3)
             box.run("timeout 60 sh -c 'while ls /boot/firmware/*setup.txt; do sleep 1; done'")
             print(f"  {box.run('uptime -p')}, {box.run('free -m | sed -n 2p')}", flush=True)
+            if number:
+                box.ask("/api/box/name", name="garage-attic")  # last, because it reboots
+            else:
+                box.run("umount /boot/firmware")  # so that the card can be edited
+        require(digest(box.internal) == internal, "the internal disk was written to")
+        print("  the internal disk is unchanged", flush=True)
+        box.put_on_card("reset-password.txt", f"{RESET_CODE}\r\n")
 
 
 def start_board(box: Box, board: list[str]) -> None:
