@@ -44,9 +44,7 @@ def test_a_time_beyond_2038_is_shown(paris_with_32_bits):
     ("on_debian", "given", "is_set"),
     [(False, {}, True), (True, {}, False), (False, {"SSL_CERT_DIR": "/own"}, False)],
 )
-def test_a_ca_bundle_is_found_unless_one_is_known(
-    tmp_path, monkeypatch, on_debian, given, is_set
-):
+def test_a_ca_bundle_is_found_unless_one_is_known(tmp_path, monkeypatch, on_debian, given, is_set):
     built_in, bundle = tmp_path / "cert.pem", tmp_path / "bundle.pem"
     bundle.touch()
     if on_debian:

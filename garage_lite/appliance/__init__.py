@@ -5,6 +5,8 @@ uses `join` and `restore`.
     setup_notice      publishes the setup code until the appliance is claimed
     card              the setup code on the memory card
     data_locations    suggests and tests directories for the node's data
+    settings          changes the node's addresses and data disks for the console
+    config_edit       changes one setting in the text of garage.toml
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation
     restore           restores a node's identity from its recovery kit

@@ -17,7 +17,7 @@ import json
 import logging
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -27,12 +27,14 @@ from garage_lite.appliance.data_locations import DATA, METADATA, probe_location,
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.restore import restore_node
+from garage_lite.appliance.settings import SettingsFile
 from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.config.secret_files import RPC_SECRET_BYTES, GlobalFlags, write_secret
+from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
@@ -76,6 +78,8 @@ CARD_CODE: Final = "garage-lite-setup.txt"
 JOIN_SECONDS_MAX: Final = 60.0
 """Maximum time for the cluster layout to reach a node that has just joined."""
 DISK_CHECK_SECONDS: Final = 1.0
+RESTART_SECONDS: Final = 3.0
+"""Time for the browser to load the page that announces a restart."""
 DISK_GONE_STATUS: Final = 74
 """The exit status after the data disk was disconnected: EX_IOERR in sysexits.h."""
 
@@ -136,7 +140,7 @@ async def _run(options: ApplianceOptions) -> int:
             console_listeners = ConsoleListeners(console)
             await _open_console(stop, console_listeners, options.console)
             await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
-            appliance = Appliance(options, console_listeners, notifier)
+            appliance = Appliance(options, console_listeners, notifier, stopping.restart)
             console.machine = appliance
             stop.push_async_callback(appliance.stop)
             stop.push_async_callback(appliance.restorer.stop)
@@ -186,7 +190,9 @@ class Appliance:
         options: ApplianceOptions,
         console_listeners: ConsoleListeners,
         notifier: SystemdNotifier,
+        restart: Callable[[], None],
     ) -> None:
+        """`restart` shuts the process down with a status that makes systemd start it again."""
         self.failure = ""
         self.hostname = socket.gethostname()
         self._options, self._console_listeners, self._notifier = (
@@ -200,14 +206,21 @@ class Appliance:
         self._node: Node | None = None
         self._lock = asyncio.Lock()
         self._awaited_directory: str | None = None
-        """The metadata directory, while the node does not start because its disk is missing."""
-        self._disk: tuple[str, int] | None = None
-        """The running node's metadata directory and the number of its file system."""
+        """The directory whose missing disk keeps the node from starting."""
+        self._devices: dict[str, int] = {}
+        """The running node's directories, with the numbers of their file systems."""
+        self._restart = restart
+        self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
 
     @property
     def s3_port(self) -> int:
         return int(self._options.s3.rpartition(":")[2])
+
+    def _restart_soon(self) -> bool:
+        if self._notifier.is_supervised:
+            asyncio.get_running_loop().call_later(RESTART_SECONDS, self._restart)
+        return self._notifier.is_supervised
 
     async def is_alive(self) -> None:
         """Return unless the node hangs. An appliance without a running node counts as alive."""
@@ -227,14 +240,25 @@ class Appliance:
 
         If it fails to start, `failure` holds the reason and the call may be retried.
         """
+        origin_check = self._console_listeners.console.origin_check
         async with self._lock:
             self._awaited_directory = None
             try:
                 await self.restorer.commit()
                 if self._running is not None or not self._files.exists(self._config_path):
                     return
+                # The console must also answer at its public URL while the disk is missing. `load`
+                # reports a file that can't be read.
+                with contextlib.suppress(ConfigError):
+                    origin_check.set_public_url((await self.settings.addresses()).console)
                 await asyncio.to_thread(self._check_disk)
-                await self._start(load(self._config_path, GlobalFlags()))
+                config = load(self._config_path, GlobalFlags())
+                origin_check.set_public_url(config.console.public_url)
+                try:
+                    await self._start(config)
+                except DataDirError:
+                    self._awaited_directory = await asyncio.to_thread(self._unmarked, config)
+                    raise
             except (GarageLiteError, OSError) as error:
                 self.failure = (
                     startup_error_message(error)
@@ -261,7 +285,12 @@ class Appliance:
             )
 
     def _holds_node(self, directory: str) -> bool:
-        return any(self._files.exists(f"{directory}/{name}") for name in (SECRET_NAME, METALOG))
+        """Return whether a metadata or data directory has a node's files."""
+        names = (SECRET_NAME, METALOG, MARKER_NAME)
+        return any(self._files.exists(f"{directory}/{name}") for name in names)
+
+    def _unmarked(self, config: Config) -> str | None:
+        return next((d.path for d in config.data_dir if not self._holds_node(d.path)), None)
 
     async def follow_disk(self) -> None:
         """Keep calling `check_disk`, until cancelled."""
@@ -276,15 +305,16 @@ class Appliance:
         The node's open files stay broken when the disk returns. It exits without an orderly
         shutdown, as in a power cut, so that it writes no outdated state to the remounted disk.
         """
-        awaited, disk = self._awaited_directory, self._disk
+        awaited = self._awaited_directory
         if awaited is not None and await asyncio.to_thread(self._holds_node, awaited):
             log.info("%s is available: starting the node", awaited)
             await self.resume()
-        elif (
-            disk and self._notifier.is_supervised and await asyncio.to_thread(self._is_gone, *disk)
-        ):
-            log.error("The disk of %s was disconnected: restarting to wait for it", disk[0])
-            exit_now(DISK_GONE_STATUS)
+        if not self._notifier.is_supervised:
+            return
+        for directory, device in self._devices.items():
+            if await asyncio.to_thread(self._is_gone, directory, device):
+                log.error("The disk of %s was disconnected: restarting to wait for it", directory)
+                exit_now(DISK_GONE_STATUS)
 
     def _is_gone(self, directory: str, device: int) -> bool:
         try:
@@ -295,7 +325,7 @@ class Appliance:
 
     async def update_mounts(self) -> None:
         """Have the privileged service update the data disk's mount unit, if there is one."""
-        directory = self._awaited_directory or (self._disk[0] if self._disk else "")
+        directory = self._awaited_directory or next(iter(self._devices), "")
         if directory.startswith("/srv/disk-"):
             try:
                 await PrivilegedClient(self._options.caretaker).call("update_mounts")
@@ -393,20 +423,21 @@ class Appliance:
         stop = contextlib.AsyncExitStack()
         try:
             stop.enter_context(locked(config.metadata_dir))
-            device = await asyncio.to_thread(self._files.device, config.metadata_dir)
             node = await stop.enter_async_context(
                 serving(config, self._console_listeners, self._notifier)
             )
+            directories = (config.metadata_dir, *(each.path for each in config.data_dir))
+            devices = {d: await asyncio.to_thread(self._files.device, d) for d in directories}
         except BaseException:
             await stop.aclose()
             raise
         self._running, self._node = stop, node
-        self._disk = (config.metadata_dir, device)
+        self._devices = devices
         return node
 
     async def stop(self) -> None:
         running, self._running, self._node = self._running, None, None
-        self._disk = None
+        self._devices = {}
         if running is not None:
             await running.aclose()
 

@@ -136,6 +136,9 @@ class SimBox:
                 return CommandResult(0, "", "")
             case "systemctl":
                 return self._systemctl(*arguments)
+            case "hostnamectl":
+                self.files["/etc/hostname"] = arguments[-1]
+                return CommandResult(0, "", "")
             case "journalctl":
                 return CommandResult(0, "E: dpkg was interrupted\n", "")
             case "systemd-mount":

@@ -31,6 +31,7 @@ from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_ad
 from garage_lite.web.admin.service import OBSERVER, TRUSTED, Observer
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import (
+    addresses,
     audit,
     backups,
     endpoints,
@@ -66,6 +67,7 @@ from garage_lite.web.console.state.context import (
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.console.wizard import (
+    add_disk,
     backup_choice,
     bucket,
     claim,
@@ -91,6 +93,8 @@ MODULES: Final = (
     pairing_server,
     update,
     host,
+    addresses,
+    add_disk,
     backups,
     audit,
 )

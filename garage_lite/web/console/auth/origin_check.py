@@ -74,7 +74,10 @@ class OriginCheck:
         for name in names:
             self._labels.add(name.lower().partition(".")[0])
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
-        self._public = None if public_url is None else _origin(public_url)
+        self.set_public_url(public_url)
+
+    def set_public_url(self, url: str | None) -> None:
+        self._public = _origin(url) if url else None
 
     def rejection(
         self, request: RequestOrigin, *, form: bool = False, domain_url: str | None = None

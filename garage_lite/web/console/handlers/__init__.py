@@ -5,7 +5,8 @@ audit            the names in audit entries, and the log's endpoint
 login            login, logout, sessions, password and language
 endpoints        URLs of the S3 and website endpoints
 traffic          data for the traffic charts
-host             the host's clock, Wi-Fi and power
+host             the host's clock, Wi-Fi, name, power and support report
+addresses        an appliance's addresses for other nodes and for the console
 backups          the choice of a disk or folder for scheduled backups
 update           upload and installation of updates
 pairing          join strings and discovery of new machines

@@ -40,6 +40,8 @@ def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
         f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(t('setup.gone_hint'))}</p>"
         f'<form method="post" action="/setup/again">{button(t("setup.again"), "")}</form></details>'
     )
+    if ctx.console.privileged is not None and ctx.console.files.exists(ctx.console.privileged.path):
+        body += f'<p><a href="/api/box/report" download>{escape(t("machine.report"))}</a></p>'
     return document(ctx, t("setup.stopped"), body, status=503, back="/")
 
 

@@ -117,7 +117,9 @@ def _form(ctx: RequestContext, *, wrong: bool = False, wait: int = 0) -> web.Res
         )
         + button(t("login.button"))
         + f"<details><summary>{escape(t('login.forgot'))}</summary>"
-        f"<p>{escape(t('login.reset'))}</p><pre>garage-lite reset-admin</pre></details></form>"
+        f"<p>{escape(t('login.reset'))}</p><pre>garage-lite reset-admin</pre>"
+        + ("" if ctx.console.machine is None else f"<p>{escape(t('machine.reset_by_card'))}</p>")
+        + "</details></form>"
     )
     status = 429 if wait else 403 if wrong else 200
     scripts = ("countdown.js", "login.js")

@@ -181,6 +181,13 @@ class RequestContext:
         return self.console.node
 
     @property
+    def appliance(self) -> Machine:
+        """The appliance. Raises AdminError if there is none, or its node is not running."""
+        if self.console.machine is None or self.console.node is None:
+            raise AdminError("InvalidRequest", self.t("box.refused_absent"))
+        return self.console.machine
+
+    @property
     def language(self) -> str:
         chosen = self.request.cookies.get(LANGUAGE_COOKIE, "")
         if chosen in LANGUAGES:

@@ -6,6 +6,7 @@ mounted; see wizard/disks.py.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -116,6 +117,34 @@ class Restorer(Protocol):
         ...
 
 
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """The addresses that the owner has set. Each is "" if it is not set."""
+
+    peers: str
+    """`rpc_public_addr`"""
+    console: str
+    """The console's `public_url`"""
+
+
+class MachineSettings(Protocol):
+    """The node's configuration file. Methods raise GarageLiteError or OSError and then change
+    nothing. The node uses a change from its next start."""
+
+    async def addresses(self) -> Addresses: ...
+
+    async def set_addresses(self, addresses: Addresses) -> None: ...
+
+    async def add_data_directory(self, path: str) -> None:
+        """Store blocks below `path` too."""
+        ...
+
+    @property
+    def restart(self) -> Callable[[], bool]:
+        """Restarts the process shortly, if systemd runs it, and returns whether it does."""
+        ...
+
+
 class Machine(Protocol):
     """The operations that the wizard may perform on the machine."""
 
@@ -155,6 +184,9 @@ class Machine(Protocol):
 
     @property
     def restorer(self) -> Restorer: ...
+
+    @property
+    def settings(self) -> MachineSettings: ...
 
     @property
     def hostname(self) -> str: ...

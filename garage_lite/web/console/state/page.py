@@ -12,6 +12,7 @@ from html import escape
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.i18n import LANGUAGES, texts
@@ -79,6 +80,12 @@ def disk_error_text(ctx: RequestContext, refused: Refused) -> str:
     """Return the error message for the user who chose the disk."""
     key = f"disk.refused_{refused.code}"
     return ctx.t(key if key in texts(ctx.language) else "disk.failed", why=refused.message)
+
+
+def not_saved_text(ctx: RequestContext, error: GarageLiteError | OSError) -> str:
+    """Return the error message for a change to the node's configuration that failed."""
+    why = error.message if isinstance(error, GarageLiteError) else str(error)
+    return ctx.t("machine.not_saved", why=why)
 
 
 def notice(message: str, tone: str = "", attributes: str = "") -> str:

@@ -15,6 +15,7 @@ import { ClusterKey } from "./settings/cluster-key.js";
 import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
+import { Addresses, Maintenance } from "./settings/maintenance.js";
 import { NewBuckets } from "./settings/new-buckets.js";
 import { NotificationTargets } from "./settings/notification-targets.js";
 import { Update } from "./settings/update.js";
@@ -23,7 +24,7 @@ const THEMES = ["", "light", "dark"];
 
 export const Panel = ({ parts }) => parts[0] === "domain" ? html`<${DomainScreen} />` : html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

@@ -23,7 +23,7 @@ export function Host() {
     await request("/api/box/power", { body: { verb: POWER_COMMANDS[open] } });
     toast(t(`box.${open}_done`));
   };
-  const rename = async (fields) => toast(t("machine.renamed", await request("/api/box/name", { body: fields })));
+  const rename = async ({ hostname }) => toast(t("machine.renamed", await request("/api/box/name", { body: { name: hostname } })));
   const close = () => setOpen("");
   const button = (name) => html`<button class="button" onClick=${() => setOpen(name)}>${t(`box.${name}`)}</button>`;
   return html`<section class="card stack"><h2>${t("box.title")}</h2>
@@ -34,10 +34,11 @@ export function Host() {
         ${synchronised === false && html`<button class="button" onClick=${setClock}>${t("box.clock_set")}</button>`}
         ${wifi && button("wifi")}<button class="button" onClick=${() => setOpen("rename")}>${t("machine.rename")}</button>
         ${button("restart")}${button("off")}
+        <a class="button" href="/disks">${t("machine.disk_title")}</a>
         <a class="button" href="/api/box/report" download>${t("machine.report")}</a></div>
         <p class="hint">${t("machine.report_hint")}</p>`}`}<//>
     ${open === "rename" && html`<${FormDialog} title=${t("machine.rename_title")} action=${t("machine.rename_action")} close=${close} submit=${rename}>
-      <${Field} label=${t("machine.name")} hint=${t("machine.name_hint")} name="name" required autofocus autocomplete="off" autocapitalize="none" spellcheck="false" /><//>`}
+      <${Field} label=${t("machine.name")} hint=${t("machine.name_hint")} name="hostname" required autofocus autocomplete="off" autocapitalize="none" spellcheck="false" /><//>`}
     ${open === "wifi" && html`<${FormDialog} title=${t("box.wifi")} action=${t("box.wifi")} close=${close} submit=${join}>
       <${Field} label=${t("box.network")} name="network" required autofocus maxlength="32" autocomplete="off" />
       <${Field} label=${t("box.passphrase")} hint=${t("box.passphrase_hint")} name="passphrase" type="password" minlength="8" maxlength="63" autocomplete="off" />

@@ -1,0 +1,95 @@
+"""The settings in an appliance's garage.toml that its owner can change in the console."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+from garage_lite.appliance.config_edit import read_settings, with_setting
+from garage_lite.appliance.data_locations import DATA, METADATA
+from garage_lite.config import load
+from garage_lite.config.secret_files import GlobalFlags
+from garage_lite.core.block.markers import MARKER_NAME, marker_node
+from garage_lite.core.disk.block.directories import is_unused
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.errors import ConfigError, DataDirError
+from garage_lite.core.limits import KIB
+from garage_lite.core.ports import Files
+from garage_lite.web.console.state.machine import Addresses
+
+_BYTES_MAX: Final = 64 * KIB
+
+
+class SettingsFile:
+    """Reads and edits garage.toml. Methods raise GarageLiteError or OSError, and then the file is
+    unchanged."""
+
+    def __init__(self, files: Files, path: str, restart: Callable[[], bool]) -> None:
+        """`restart` restarts the process if something would start it again, and returns whether it
+        does."""
+        self._files, self._path, self.restart = files, path, restart
+        self._lock = asyncio.Lock()
+
+    async def addresses(self) -> Addresses:
+        found = read_settings(await asyncio.to_thread(self._read))
+        console = found.get("console")
+        url = console.get("public_url", "") if isinstance(console, dict) else ""
+        return Addresses(str(found.get("rpc_public_addr", "")), str(url))
+
+    async def set_addresses(self, addresses: Addresses) -> None:
+        def edit(text: str) -> str:
+            text = with_setting(text, "", "rpc_public_addr", addresses.peers)
+            return with_setting(text, "console", "public_url", addresses.console)
+
+        await self._change(edit)
+
+    async def add_data_directory(self, path: str) -> None:
+        await self._change(lambda text: self._with_data_directory(text, path))
+
+    def _with_data_directory(self, text: str, path: str) -> str:
+        """Add the directory for blocks below `path`. Each disk's share follows its size."""
+        config, added = load(self._path, GlobalFlags()), f"{path}/{DATA}"
+        if any(each.path == added for each in config.data_dir):
+            return text
+        own = {self._marked_by(each.path) for each in config.data_dir} - {""}
+        is_ours = self._marked_by(added) in own  # it was this node's data disk before
+        is_new = is_unused(self._files, added) and not self._files.exists(f"{path}/{METADATA}")
+        if not (is_ours or is_new):
+            raise DataDirError(f"{path} holds the data of another node")
+        entries: list[dict[str, Any]] = [
+            {"path": each.path, "read_only": True}
+            if each.read_only
+            else {"path": each.path, "capacity": str(each.capacity or self._size(each.path))}
+            for each in config.data_dir
+        ]
+        entries.append({"path": added, "capacity": str(self._size(path))})
+        return with_setting(text, "", "data_dir", entries)
+
+    def _size(self, path: str) -> int:
+        return self._files.total_bytes(path)
+
+    def _marked_by(self, directory: str) -> str:
+        marker = read_whole(self._files, f"{directory}/{MARKER_NAME}", 4 * KIB) or b""
+        return marker_node(marker.decode("utf-8", "replace"))
+
+    async def _change(self, edit: Callable[[str], str]) -> None:
+        async with self._lock:
+            await asyncio.to_thread(lambda: self._replace(edit(self._read())))
+
+    def _read(self) -> str:
+        try:
+            return (read_whole(self._files, self._path, _BYTES_MAX) or b"").decode()
+        except UnicodeDecodeError as error:
+            raise ConfigError(f"{self._path} is not saved as UTF-8") from error
+
+    def _replace(self, text: str) -> None:
+        """Replace the file, but only by one that the node accepts."""
+        directory, _, name = self._path.rpartition("/")
+        draft = f"{self._path}.draft"
+        replace_whole(self._files, directory, f"{name}.draft", text.encode())
+        try:
+            load(draft, GlobalFlags())
+        finally:
+            self._files.remove(draft)
+        replace_whole(self._files, directory, name, text.encode())

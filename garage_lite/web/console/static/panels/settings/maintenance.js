@@ -1,0 +1,61 @@
+// An appliance's addresses, and the checks and repairs that otherwise need the command line.
+import { onNode, request, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { QueryResult } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
+import { dateTime, number, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+const SCRUB_WORKER = "Block scrub worker";
+const POLL_SECONDS = 10;
+
+export function Addresses() {
+  const result = useQuery(() => request("/api/box/addresses"), []);
+  const [open, setOpen] = useState(false);
+  if (!result.error && !result.data) return null; // the node has a configuration file of its own
+  const submit = async (body) => {
+    const { restart } = await request("/api/box/addresses", { body });
+    toast(t(restart === "none" ? "saved" : `machine.restart_${restart}`));
+    await result.reload();
+  };
+  const field = (name) => html`<${Field} label=${t(`machine.${name}`)} hint=${t(`machine.${name}_hint`)} name=${name}
+    defaultValue=${result.data[name]} autocomplete="off" autocapitalize="none" spellcheck="false" />`;
+  return html`<section class="card stack"><h2>${t("machine.addresses")}</h2>
+    <${QueryResult} result=${result}>${(addresses) => html`<dl class="facts">
+      <dt>${t("machine.peers")}</dt><dd>${addresses.peers || t("machine.automatic")}</dd>
+      <dt>${t("machine.console")}</dt><dd>${addresses.console || t("machine.none")}</dd></dl>
+      <div class="row"><button class="button" onClick=${() => setOpen(true)}>${t("machine.addresses_change")}</button></div>`}<//>
+    ${open && html`<${FormDialog} title=${t("machine.addresses_change")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+      ${field("peers")}${field("console")}<//>`}</section>`;
+}
+
+async function readScrub() {
+  const [variables, workers] = await Promise.all([onNode("self", "GetWorkerVariable", {}), onNode("self", "ListWorkers", {})]);
+  return {
+    progress: workers.find(({ name }) => name === SCRUB_WORKER)?.progress,
+    completed: Date.parse(variables["scrub-last-completed"]),
+    damaged: Number(variables["scrub-corruptions_detected"]),
+  };
+}
+
+export function Maintenance() {
+  const result = useQuery(readScrub, [], POLL_SECONDS);
+  const launch = (repairType) => onNode("self", "LaunchRepairOperation", { repairType });
+  const scrub = (command) => () => withToast(async () => {
+    await launch({ scrub: command });
+    await result.reload();
+  }, t(`machine.scrub_${command}_done`));
+  const repair = () => withToast(async () => {
+    await launch("tables");
+    await onNode("self", "RetryBlockResync", { all: true });
+    await launch("blocks");
+  }, t("machine.repair_done"));
+  return html`<section class="card stack"><div><h2>${t("machine.maintenance")}</h2><p class="hint">${t("machine.maintenance_hint")}</p></div>
+    <${QueryResult} result=${result}>${({ progress, completed, damaged }) => html`
+      <dl class="facts"><dt>${t("machine.scrub_last")}</dt><dd>${completed ? dateTime(completed) : t("machine.scrub_never")}</dd>
+        ${progress && html`<dt>${t("machine.scrub_current")}</dt><dd>${t("machine.scrub_percent", { percent: number(Math.floor(parseFloat(progress))) })}</dd>`}
+        <dt>${t("machine.scrub_damaged")}</dt><dd>${number(damaged)}</dd></dl>
+      <div class="row"><${AsyncButton} class="button" run=${scrub(progress ? "cancel" : "start")}>${t(progress ? "machine.scrub_cancel" : "machine.scrub_start")}<//>
+        <${AsyncButton} class="button" run=${repair}>${t("machine.repair")}<//></div>`}<//></section>`;
+}

@@ -1,0 +1,72 @@
+"""The page that adds a data disk to a running appliance. It offers disks as the wizard does."""
+
+from __future__ import annotations
+
+from html import escape
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.privileged.protocol import Refused
+from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.page import (
+    button,
+    disk_error_text,
+    document,
+    not_saved_text,
+    notice,
+)
+from garage_lite.web.console.wizard import disks
+
+
+async def show_disks(ctx: RequestContext) -> web.StreamResponse:
+    return await _disks_page(ctx)
+
+
+async def add_disk(ctx: RequestContext) -> web.StreamResponse:
+    machine, fields = ctx.appliance, await ctx.form()
+    choice = fields.get("place", "")
+    if not choice.startswith(disks.CHOICE):
+        return await _disks_page(ctx, ctx.t("machine.disk_choose"))
+    try:
+        path = await disks.prepare_disk(ctx, choice, fields)
+    except Refused as refused:
+        is_backup = refused.code == disks.HOLDS_BACKUP
+        return await _disks_page(ctx, disk_error_text(ctx, refused), choice, is_backup)
+    if problem := (await machine.probe(path)).problem:
+        return await _disks_page(ctx, ctx.t(f"storage.{problem}", path=path))
+    try:
+        await machine.settings.add_data_directory(path)
+    except (GarageLiteError, OSError) as error:
+        return await _disks_page(ctx, not_saved_text(ctx, error))
+    state = "begun" if machine.settings.restart() else "needed"
+    body = (
+        f"{notice(ctx.t(f'machine.restart_{state}'))}<p>{escape(ctx.t('machine.disk_next'))}</p>"
+        f'<p><a class="button primary" href="/#/nodes">{escape(ctx.t("shell.nodes"))}</a></p>'
+    )
+    return document(ctx, ctx.t("machine.disk_added"), body, back="/")
+
+
+async def _disks_page(
+    ctx: RequestContext, wrong: str = "", picked: str = "", holds_backup: bool = False
+) -> web.Response:
+    t = ctx.t
+    tiles = "".join(
+        disks.tile(ctx, disk, disks.CHOICE + disk.id == picked, holds_backup)
+        for disk in disks.usable_disks(await disks.list_disks(ctx))
+    )
+    form = (
+        '<form class="card stack wide" method="post" action="/disks"><fieldset class="stack">'
+        f"<legend>{escape(t('machine.disk_choose'))}</legend>{tiles}</fieldset>"
+        f"{button(t('machine.disk_add'))}</form>"
+    )
+    body = (
+        f"<p>{escape(t('machine.disk_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
+        f"{form if tiles else notice(t('machine.disk_none'))}"
+        f'<p><a href="/#/settings">{escape(t("machine.back"))}</a></p>'
+    )
+    return document(ctx, t("machine.disk_title"), body, status=400 if wrong else 200, back="/disks")
+
+
+ROUTES: Final = (Route("GET", "/disks", show_disks), Route("POST", "/disks", add_disk, form=True))

@@ -1,0 +1,132 @@
+"""Tests looking after an appliance without a shell: its addresses, disks, name and password."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import time
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, expect
+
+from garage_lite.appliance.main import DISK_GONE_STATUS
+from garage_lite.updates.program import START_AGAIN
+from tests.e2e.appliance import START_SECONDS_MAX
+from tests.e2e.browser import check_accessible, check_fits, opened, picture
+from tests.e2e.test_box import SetUp
+from tests.privileged.host import SimBox, SimDisk, Twin
+
+
+@pytest.fixture
+def machine():
+    return SimBox(SimDisk("sda", model="<b>New</b> disk"), with_folders=True)
+
+
+@pytest.fixture
+def box(tmp_path, machine, monkeypatch):
+    """An appliance that believes that systemd runs it. The tests restart it in systemd's place."""
+    found = SetUp(tmp_path)
+    twin = Twin(found.caretaker, machine, {os.getuid()}, mounts=str(tmp_path / "srv"), idle=900)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind("")
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@{manager.getsockname()[1:].decode()}")
+        found.start()
+        try:
+            found.setup_code()
+            found.process.send_signal(signal.SIGHUP)  # before the setup, it must not be fatal
+            found.set_up(finish=True)
+            yield found
+        finally:
+            found.kill()
+            twin.end()
+
+
+def ended_with(box, status):
+    assert box.process.wait(START_SECONDS_MAX) == status, box.log_tail()
+    box.kill()
+
+
+def wait_for(box, path, status, headers):
+    deadline = time.monotonic() + START_SECONDS_MAX
+    while box.ask(path, headers)[0] != status:
+        assert time.monotonic() < deadline, box.log_tail()
+        time.sleep(0.05)
+
+
+def test_the_settings_replace_a_shell(browser: Browser, box: SetUp, machine: SimBox) -> None:
+    other_name = {"Host": "nas.example.org"}
+    assert box.ask("/login", other_name)[0] == 421
+    cookie = box.log_in()
+    with opened(browser) as (page, watched):
+        watched.tolerated = ["400 (Bad Request)"]
+        page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
+        page.goto(f"{box.url}/#/settings")
+        page.get_by_role("button", name="Start a scrub").click()
+        expect(page.get_by_text("The scrub has started")).to_be_visible()
+        page.get_by_role("button", name="Resync now").click()
+        expect(page.get_by_text("The resync has started")).to_be_visible()
+
+        page.get_by_role("button", name="Change addresses").click()
+        dialog = page.get_by_role("dialog")
+        dialog.get_by_label("Additional console address").fill("nas example")
+        dialog.get_by_role("button", name="Save").click()
+        expect(dialog.get_by_role("alert")).to_contain_text("console address is not valid")
+        dialog.get_by_label("Additional console address").fill(" NAS.example.org/")
+        dialog.get_by_role("button", name="Save").click()
+        expect(page.get_by_text("http://nas.example.org", exact=True)).to_be_visible()
+        assert box.ask("/login", other_name)[0] == 200
+
+        page.get_by_role("button", name="Rename").click()
+        dialog.get_by_label("Host name").fill("Garage-Attic.local ")
+        dialog.get_by_role("button", name="Rename and restart").click()
+        expect(page.get_by_text("open http://garage-attic.local/")).to_be_visible()
+        assert (machine.files["/etc/hostname"], machine.ended) == ("garage-attic", "reboot")
+
+        with page.expect_download() as download:
+            page.get_by_role("link", name="Download support report").click()
+        assert "E: dpkg was interrupted" in Path(download.value.path()).read_text()
+        picture(page, "settings-maintenance")
+        page.set_viewport_size({"width": 360, "height": 740})
+        check_fits(page)
+        picture(page, "settings-maintenance-narrow")
+
+        page.get_by_role("link", name="Add a data disk").click()
+        page.get_by_role("radio", name="<b>New</b> disk").check()
+        check_accessible(page)
+        check_fits(page)
+        picture(page, "add-disk")
+        watched.tolerated.append("net::ERR_")  # the restart may overtake the next page's icon
+        page.get_by_role("button", name="Add this disk").click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("The disk was added")
+    ended_with(box, START_AGAIN)
+
+    box.start()
+    session = {"Cookie": f"gl_s={cookie}"}
+    wait_for(box, "/v2/GetClusterHealth", 200, session)
+    assert box.ask("/login", other_name)[0] == 200
+    added = Path(machine.disks["sda"].mounted, "garage-lite")
+    assert (added / "data" / "garage-lite-marker").exists()
+
+
+def test_the_node_follows_its_disk(box: SetUp, tmp_path: Path) -> None:
+    session = {"Cookie": f"gl_s={box.log_in()}"}
+    box.process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, box.process.pid, os.WSTOPPED)
+    box.storage.rename(tmp_path / "unplugged")
+    box.storage.symlink_to(tmp_path / "nowhere")  # like a mount point, it can't be written to
+    box.process.send_signal(signal.SIGCONT)
+    ended_with(box, DISK_GONE_STATUS)
+    box.start()
+    wait_for(box, "/", 503, session)
+    (tmp_path / "unplugged").rename(tmp_path / "nowhere")
+    wait_for(box, "/v2/GetClusterHealth", 200, session)
+
+
+def test_a_reset_that_waits_at_startup_publishes_its_code(box: SetUp) -> None:
+    box.stop()
+    box.code_file.unlink(missing_ok=True)
+    (box.directory / "state" / "reset-admin").write_text("48151623")
+    box.start()
+    assert box.setup_code() == "4815-1623"
