@@ -46,7 +46,7 @@ def test_a_bucket_on_a_phone(french_page, watched, node):
     tab.click()
 
     size = page.get_by_label(french("quotas.size"))
-    expect(size).to_have_value("59.4")
+    expect(size).to_have_value("59,4")
     with page.expect_request(re.compile("/v2/UpdateBucket")) as sent:
         size.press("Enter")
     assert sent.value.post_data_json["quotas"]["maxSize"] == 59433438412

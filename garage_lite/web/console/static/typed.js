@@ -19,6 +19,12 @@ function readNumber(text, isWhole, max) {
   return isWhole && !Number.isInteger(value) ? { problem: "whole" } : { value };
 }
 
+/** Return a number with the language's decimal separator, unless a comma would be ambiguous. */
+function localized(value) {
+  const text = String(value);
+  return currentLanguage() === "fr" && !/^[1-9]\d{0,2}\.\d{3}$/.test(text) ? text.replace(".", ",") : text;
+}
+
 /** An input for a number. The form's data has it with a decimal point. `onValue` gets the number
  * at each keystroke, and `onChange` when editing ends. */
 export function NumberInput({ type, min = -Infinity, max = Infinity, step, onValue, onChange, ...attributes }) {
@@ -45,6 +51,7 @@ export function NumberInput({ type, min = -Infinity, max = Infinity, step, onVal
     const value = read();
     if (value !== null) listener?.(value);
   };
+  if (attributes.defaultValue) attributes.defaultValue = localized(attributes.defaultValue);
   const keyboard = Number(min) < 0 ? "text" : step === "any" ? "decimal" : "numeric";
   return html`<input ref=${element} type="text" inputmode=${keyboard} autocomplete="off" ...${attributes} onInput=${report(onValue)} onChange=${report(onChange)} />`;
 }
