@@ -37,13 +37,13 @@ def test_who_has_to_log_in_again_goes_on_where_he_was(browser: Browser, node: Co
     with opened(browser) as (page, watched):
         watched.tolerated = ["401 (Unauthorized)", "403 (Forbidden)"]
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
-        page.goto(f"{node.url}/#/settings")
+        page.goto(f"{node.url}/#/keys")  # This page does not poll, so only the click gets a 401.
         page.wait_for_load_state("networkidle")
         page.context.clear_cookies()  # as when another tab logs out
-        page.get_by_role("link", name="Access").click()
+        page.get_by_role("link", name="Buckets", exact=True).click()
         page.get_by_label("Password").fill("wrong password")
         page.get_by_role("button", name="Log in").click()
         expect(page.get_by_role("alert")).to_have_text("Incorrect password.")
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
-        expect(page.get_by_role("heading", name="Access keys", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="Buckets", exact=True)).to_be_visible()

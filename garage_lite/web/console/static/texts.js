@@ -1,8 +1,8 @@
 // Translations, and locale-aware formatting of numbers, sizes and times.
 //
 // The server merges the texts from locales/<language>/*.json. `{name}` is a placeholder. A text
-// that depends on a number `n` has the plural forms `key.one` and `key.other`. The values `why`
-// and `reason` are messages of the server, and are translated too.
+// that depends on a number `n` has the plural forms `key.one` and `key.other`. The values `why`,
+// `reason` and `message` are messages of the server, and are translated too.
 
 export const LANGUAGES = { en: "English", fr: "Français" };
 const COOKIE = "gl_lang";
@@ -80,7 +80,7 @@ export function t(key, values = {}) {
     const value = values[name];
     if (value === undefined) return whole;
     if (typeof value === "number") return number(value, 2);
-    return name === "why" || name === "reason" ? serverText(String(value)) : String(value);
+    return ["why", "reason", "message"].includes(name) ? serverText(String(value)) : String(value);
   });
 }
 
