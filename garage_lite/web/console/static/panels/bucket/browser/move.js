@@ -1,5 +1,5 @@
 // The dialog that renames, moves or copies files and folders. The node does the work, in batches.
-import { read, request, useQuery } from "../../../api.js";
+import { errorText, read, request, useQuery } from "../../../api.js";
 import { Dialog, Field } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { ErrorNotice, Notice, Spinner } from "../../../parts/status.js";
@@ -65,7 +65,8 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
   const [done, setDone] = useState(null);
   const [busy, setBusy] = useState(false);
   const stopped = useRef(false);
-  useEffect(() => () => (stopped.current = true), []);
+  const closed = useRef(false);
+  useEffect(() => () => (stopped.current = closed.current = true), []);
   const verb = mode === "copy" ? "copy" : "move";
   const single = keys.length === 1 ? keys[0] : null;
   const oldName = single && baseName(single).replace(/\/$/, "");
@@ -104,8 +105,9 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
     }
     if (sum.complete && !sum.failed) {
       toast(mode === "rename" ? t("browser.renamed") : t(`browser.${verb}_done`, { n: sum.files, size: bytes(sum.bytes) }));
-      close();
-    } else if (!sum.files && sum.failed === 1 && single) throw new Error(problemText(sum.problems[0]));
+      if (!closed.current) close();
+    } else if (closed.current) toast(t("browser.closed_early"), "bad");
+    else if (!sum.files && sum.failed === 1 && single) throw new Error(problemText(sum.problems[0]));
   };
   const submit = async (event) => {
     event.preventDefault();
@@ -117,7 +119,8 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
       const items = itemsOf(fields);
       if (!(await needsConsent(items))) await run(items, "replace" in fields);
     } catch (failed) {
-      setError(failed);
+      if (closed.current) toast(errorText(failed), "bad");
+      else setError(failed);
     }
     setBusy(false);
   };
