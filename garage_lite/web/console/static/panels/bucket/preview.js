@@ -58,7 +58,7 @@ function Content({ bucket, object }) {
   if (broken) return html`<p class="look soft">${t("browser.broken")}</p>`;
   if (kind === "pdf") {
     if (!navigator.pdfViewerEnabled) return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
-    return html`<iframe class="look-pdf" src=${contentOf(bucket, object.key, "pdf")} title=${sanitizeName(object.key)}></iframe>`;
+    return html`<iframe class="look-pdf" src="${contentOf(bucket, object.key, "pdf")}#navpanes=0" title=${sanitizeName(object.key)}></iframe>`;
   }
   const source = contentOf(bucket, object.key, "media");
   const failed = () => setBroken(true);
