@@ -102,7 +102,7 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     roles = visitor.ask("GET", "/v2/GetClusterLayout")[1]["roles"]
     assert [told["hostname"]] in [role["tags"] for role in roles]
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code})
-    assert status == 503 and "belongs to somebody" in told["message"]
+    assert status == 503 and "has already been set up" in told["message"]
 
 
 @pytest.mark.timeout(600)
