@@ -175,6 +175,7 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     page.get_by_role("button", name="New token").click()
     page.get_by_label("Name").fill("grafana")
+    page.get_by_role("dialog").locator("input[type=password]").fill(PASSWORD)
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("dialog", name="The token “grafana” is ready")).to_be_visible()
     tokens = client.ask("GET", "/v2/ListAdminTokens")

@@ -108,11 +108,13 @@ _PASSWORD_PROTECTED: Final = (
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
     "/v2/SetBackupSchedule",
+    "/v2/CreateAdminToken",
+    "/v2/UpdateAdminToken",
     "/v2/CreateRecoveryKit",
     "/api/recovery-kit",
 )
 """Paths that require the password again, so that an unattended logged-in browser is not enough. The
-legacy paths are listed because they run the same operation."""
+legacy paths are listed because they run the same operation, and tokens because they can run any."""
 _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""

@@ -1,7 +1,7 @@
 // Admin tokens for dashboards and scripts, each with its own scope.
 import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
-import { Dialog, Field, FormDialog } from "../../parts/dialog.js";
+import { Dialog, Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { QueryResult } from "../../parts/status.js";
 import { t } from "../../texts.js";
@@ -19,9 +19,9 @@ export function Tokens() {
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const [deleting, setDeleting] = useState(null);
-  const create = async ({ name, scope, days }) => {
+  const create = async ({ name, scope, days, password }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
-    setMade(await change("CreateAdminToken", { name, scope: SCOPES[scope], expiration }));
+    setMade(await change("CreateAdminToken", { name, scope: SCOPES[scope], expiration }, undefined, password));
     await result.reload();
   };
   const remove = async () => {
@@ -42,7 +42,7 @@ export function Tokens() {
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
         <fieldset class="stack tight"><legend>${t("tokens.scope")}</legend>${Object.keys(SCOPES).map((scope, at) => html`
           <label key=${scope} class="check"><input type="radio" name="scope" value=${scope} defaultChecked=${at === 0} /><span>${t(`tokens.${scope}`)}</span></label>`)}</fieldset>
-        <${Expires} /><//>`}
+        <${Expires} /><${Password} /><//>`}
       ${made && html`<${Dialog} title=${t("tokens.made", { name: made.name })} close=${() => setMade(null)}>
         <p>${t("tokens.once")}</p><${Copyable} text=${made.secretToken} label=${t("tokens.token")} />
         <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
