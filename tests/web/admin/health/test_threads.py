@@ -32,6 +32,7 @@ FOR_THREADS: Final = {
     "disk.block.files",
     "disk.fs.files",
     "health.conditions",
+    "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",
     "disk.fs.atomic",
