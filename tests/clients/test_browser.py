@@ -15,6 +15,7 @@ import yaml
 from tests.clients.browser import WebNode, in_chromium, web_site
 from tests.clients.conftest import Run, Site, boto_client, content, need
 from tests.clients.pages import ours, shown
+from tests.host_network import stable_addresses
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -126,7 +127,8 @@ def test_a_page_plays_and_uploads_across_origins(
         "video": f"{node.origin(bucket)}/videos/video.mp4"
     }
     home = tmp_path / "chromium"
-    found = in_chromium(node, s3, page_bucket, NODE / "page.html", given, home)
+    with stable_addresses():
+        found = in_chromium(node, s3, page_bucket, NODE / "page.html", given, home)
 
     put = s3.get_object(**stored)
     assert found["put"] == [200, put["ETag"], None], "what is exposed can be read, no more"

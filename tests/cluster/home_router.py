@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.cluster.machines import Machine
+from tests.cluster.machines import Machine, connect_host
 
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
 OUTSIDE, FRIEND = "8.8.4.1", "8.8.4.9"
@@ -94,7 +94,7 @@ def homes(directory: Path) -> Iterator[Homes]:
         while b"Listening" not in (directory / "log").read_bytes():
             assert daemon.poll() is None, (directory / "log").read_text()
             time.sleep(0.05)
-        yield Homes(_cabled(box, 1), _cabled(friend, 2))
+        yield Homes(_cabled(undo, box, 1), _cabled(undo, friend, 2))
 
 
 def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:
@@ -106,14 +106,13 @@ def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:
         _run("ip", "-n", name, "link", "set", end, "up")
 
 
-def _cabled(name: str, number: int) -> Machine:
-    """Return a machine with its own link to the test. The link is deleted with the namespace."""
+def _cabled(undo: ExitStack, name: str, number: int) -> Machine:
+    """Return a machine with its own link to the test."""
     network = f"10.{100 + os.getpid() % 100}.{os.getpid() // 100 % 256}.{4 * number}"
     here, there = (f"{network.rpartition('.')[0]}.{4 * number + end}" for end in (1, 2))
     cable = f"glh{os.getpid()}c{number}"
     _run("ip", "link", "add", cable, "type", "veth", "peer", "name", "test", "netns", name)
-    _run("ip", "addr", "add", f"{here}/30", "dev", cable)
-    _run("ip", "link", "set", cable, "up")
+    connect_host(undo, cable, f"{here}/30")
     _run("ip", "-n", name, "addr", "add", f"{there}/30", "dev", "test")
     _run("ip", "-n", name, "link", "set", "test", "up")
     return Machine(there, ("ip", "netns", "exec", name))

@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
+from tests.host_network import changing_addresses
+
 _CLUSTERS = itertools.count()
 
 
@@ -63,9 +65,7 @@ def machines(count: int) -> Iterator[list[Machine]]:
         subnet = f"10.{200 + os.getpid() % 50}.{(os.getpid() // 50 + number) % 256}"
         bridge = f"glb{mark}"
         _ip("link", "add", bridge, "type", "bridge")
-        undo.callback(_ip, "link", "del", bridge)
-        _ip("addr", "add", f"{subnet}.254/24", "dev", bridge)
-        _ip("link", "set", bridge, "up")
+        connect_host(undo, bridge, f"{subnet}.254/24")
         yield [_namespace(undo, bridge, mark, f"{subnet}.{n}") for n in range(1, count + 1)]
 
 
@@ -96,12 +96,27 @@ def home_network(count: int) -> Iterator[list[Machine]]:
         yield found
 
 
+def connect_host(undo: ExitStack, interface: str, address: str) -> None:
+    """Give a new interface of this machine one address, and let `undo` delete the interface."""
+
+    def delete() -> None:
+        with changing_addresses():
+            _ip("link", "del", interface)
+
+    undo.callback(delete)
+    _ip("link", "set", interface, "addrgenmode", "none")  # no IPv6 address that appears later
+    with changing_addresses():
+        _ip("addr", "add", address, "dev", interface)
+        _ip("link", "set", interface, "up")
+
+
 def _namespace(undo: ExitStack, bridge: str, mark: str, host: str) -> Machine:
     number = host.rsplit(".", 1)[1]
     name, outside = f"gl{mark}n{number}", f"glv{mark}n{number}"
     _ip("netns", "add", name)
     undo.callback(_ip, "netns", "del", name)
     _ip("link", "add", outside, "type", "veth", "peer", "name", "eth0", "netns", name)
+    _ip("link", "set", outside, "addrgenmode", "none")
     _ip("link", "set", outside, "master", bridge, "up")
     _ip("-n", name, "addr", "add", f"{host}/24", "dev", "eth0")
     _ip("-n", name, "link", "set", "eth0", "up")

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -26,6 +26,8 @@ from playwright.sync_api import (
     ViewportSize,
     expect,
 )
+
+from tests.host_network import stable_addresses
 
 NAME: Final = "garage.local"
 PASSWORD: Final = "correct horse battery"
@@ -93,14 +95,11 @@ class Watched:
 def opened(browser: Browser, **options: Any) -> Iterator[tuple[Page, Watched]]:
     """Open a page in a new context that is not logged in. `options` are passed to Playwright."""
     settings = {"viewport": WIDE, "locale": "en-GB", **options}
-    context = browser.new_context(**settings)
-    context.set_default_timeout(SECONDS_MAX * 1000)
-    watched = Watched(context)
-    try:
+    with stable_addresses(), closing(browser.new_context(**settings)) as context:
+        context.set_default_timeout(SECONDS_MAX * 1000)
+        watched = Watched(context)
         yield context.new_page(), watched
         watched.check()
-    finally:
-        context.close()
 
 
 def picture(page: Page, name: str, *, full_page: bool = True) -> None:
