@@ -148,7 +148,8 @@ def test_a_join_string_is_shown_before_it_is_used(node: ConsoleNode) -> None:
     status, told = visitor.ask("POST", "/api/pairing/read", {"joinString": "GL1ABC"})
     assert status == 400 and "has a typo" in told["message"]
     assert visitor.ask("GET", "/api/nearby") == (200, [])
-    for path in ("/api/recovery-kit", "/v2/CreateRecoveryKit"):
+    tokens = ("/v2/CreateAdminToken", "/v2/UpdateAdminToken")  # a token could create a kit
+    for path in ("/api/recovery-kit", "/v2/CreateRecoveryKit", *tokens):
         assert visitor.ask("POST", path)[0] == 403
     status, kit = visitor.ask("POST", "/api/recovery-kit", password=PASSWORD)
     assert status == 200 and len(kit["phrase"].split()) == 6
