@@ -44,6 +44,7 @@ def test_the_screens_that_the_manual_shows(browser, box):
         person.see("What will you store first?")
         page.get_by_role("radio", name=re.compile("^Files")).check()
         person.type("Bucket name", "family")
+        page.evaluate("scrollTo(0, 0)")
         picture(page, "wizard", full_page=False)
         person.click("Create bucket")
         person.see("Connect your application")

@@ -1,6 +1,6 @@
 """Changes an appliance's addresses, for owners who can't edit garage.toml.
 
-GET  /api/box/addresses   {"peers", "console"}, or null if the node is no appliance
+GET  /api/box/addresses   {"peers", "console"}, or null if the node is not an appliance
 POST /api/box/addresses   {"peers", "console"} -> {"restart": "none", "begun" or "needed"}
 """
 
@@ -35,7 +35,7 @@ def peer_address(typed: str) -> str:
     else:
         address = parse_tcp_address(text)
     if not address.port or not _is_host(address.host) or address.host in ("0.0.0.0", "::"):
-        raise ValueError(f"{typed!r} is no address that can be dialed")
+        raise ValueError(f"{typed!r} is not a host or address")
     return str(address)
 
 
@@ -47,7 +47,7 @@ def console_url(typed: str) -> str:
     parts = urlsplit(text if "://" in text else f"http://{text}")
     is_plain = "@" not in parts.netloc and parts.path in ("", "/") and parts.port != 0
     if parts.scheme not in ("http", "https") or not is_plain or not _is_host(parts.hostname or ""):
-        raise ValueError(f"{typed!r} is no address of a console")
+        raise ValueError(f"{typed!r} is not a console address")
     return f"{parts.scheme}://{parts.netloc}"
 
 
@@ -76,7 +76,7 @@ async def set_addresses(ctx: RequestContext) -> web.StreamResponse:
         typed = fields.get(name, values[name])
         try:
             if not isinstance(typed, str):
-                raise ValueError(f"{name} is no text")
+                raise ValueError(f"{name} is not a string")
             values[name] = typed if typed == values[name] else parse(typed)
         except ValueError as error:
             raise AdminError("InvalidRequest", ctx.t(f"machine.bad_{name}")) from error
