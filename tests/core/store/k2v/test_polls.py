@@ -138,7 +138,7 @@ async def test_no_more_wait_than_there_is_room_for() -> None:
             for _ in range(K2V_POLLS_MAX)
         ]
         await asyncio.sleep(1)
-        with pytest.raises(Unavailable, match="wait"):
+        with pytest.raises(Unavailable, match="Too many requests are polling"):
             await w.k2v[0].poll(BUCKET, PK, b"a", {}, 600)
         w.k2v[0].end_polls()
         assert set(await within(1, asyncio.gather(*polls))) == {None}
