@@ -151,7 +151,7 @@ def old(browser, tmp_path_factory):
         expect(page.get_by_text("Scheduled backups are off.")).to_be_visible()
         assert disk.mounted is None and (contents / "Holidays").exists()
         page.reload()
-        expect(page.locator("li", has_text="Turn off backups")).to_be_visible()
+        expect(page.locator("li", has_text="Turned off backups")).to_be_visible()
     return SimpleNamespace(contents=contents, key=key)
 
 
