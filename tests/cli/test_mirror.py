@@ -89,7 +89,7 @@ async def test_a_mirror_survives_a_kill_raises_an_alert_and_is_removed(nodes):
         await local.complete_upload("photos", "large", upload, etags)
         for line, key, message in [
             (f"photos {proxy.url}", None, "MIRROR_SECRET_ACCESS_KEY"),
-            (f"photos {proxy.url} --every soon", there.key, "no duration"),
+            (f"photos {proxy.url} --every soon", there.key, "is not a duration"),
             (f"photos {proxy.url}", here.key, "access key"),
             (f"photos http://localhost:{here.s3_port}", here.key, "onto itself"),
         ]:

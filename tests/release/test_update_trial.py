@@ -125,7 +125,7 @@ def stage(node, programs):
     """Stop the node and install the update, so that the next start is a trial."""
     node.stop()
     said = node.update("--no-way-back", str(programs / f"{NAME}.update"))
-    assert said.status == 0 and "will be tried at the next start" in said.text, said
+    assert said.status == 0 and "Its next start tries" in said.text, said
 
 
 def contents(directory):
@@ -180,7 +180,7 @@ def test_the_format_waits_for_the_promotion_by_another_user(node, programs):
     node.until(lambda: node.record().stage is UpdateStage.WORKS)
     node.write("not promoted")
     assert node.formats() == (1, 1)
-    assert "is already running" in node.update(str(programs / f"{NAME}.update")).text
+    assert "runs already" in node.update(str(programs / f"{NAME}.update")).text
     node.until(lambda: node.formats() == (FORMAT, FORMAT))
     node.write("promoted")
     node.check()
