@@ -213,7 +213,9 @@ class Box:
         origin = f"http://127.0.0.1:{self.ports.console}"
         headers = {"Origin": origin, "Cookie": self.cookie, "Content-Type": content_type}
         reply = exchange(self.ports.console, "POST", path, headers, body.encode())
-        require(reply.status == status, f"{path}: {reply.status} {reply.body[-2000:]!r}")
+        if reply.status != status:
+            log = self.run("journalctl -b -n 80 --no-pager")
+            raise Failure(f"{path}: {reply.status} {reply.body[-2000:]!r}\n{log}")
         return reply
 
     def submit(self, page: str, fields: dict[str, str]) -> Reply:
@@ -402,6 +404,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     parser.add_argument("image", type=Path)
     image = parser.parse_args().image.resolve()
+    selftest.REPLY_SECONDS_MAX = START_SECONDS_MAX  # formatting a disk is slow under emulation
     command, *packages = machines.EMULATORS[architecture(image)]
     absent = environment.ensure_commands(TOOLS) + environment.ensure_libraries(packages)
     if absent or not shutil.which(command):
