@@ -89,6 +89,12 @@ class Disks:
             *("-E", f"nodiscard,root_owner={owner.uid}:{owner.gid}", f"/dev/{name}"),
             seconds=FORMAT_SECONDS_MAX,
         )
+        # udev can miss the new file system while it still handles the change by wipefs, and the
+        # mount would then wait for its UUID in vain. This process's sandbox can't write to /sys.
+        trigger = ("udevadm", "trigger", "--action=change", f"/dev/{name}")
+        result = self.system.run("systemd-run", "--quiet", "--collect", "--wait", *trigger)
+        if result.status:
+            log.warning("udev was not asked to read %s again: %s", name, result.stderr[-500:])
         return uuid
 
     def mount(self, id: str) -> str:

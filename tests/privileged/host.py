@@ -150,6 +150,8 @@ class SimBox:
                 if "mkdir" in arguments and self._with_folders:
                     Path(arguments[-1]).mkdir(exist_ok=True)
                 return CommandResult(0, "", "")
+            case "systemd-run" if "udevadm" in arguments:
+                return CommandResult(0, "", "")
             case "systemd-run":
                 assert arguments[-2] == "date"
                 self.clock = int(arguments[-1].removeprefix("--set=@"))

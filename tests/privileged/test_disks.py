@@ -61,6 +61,8 @@ def test_an_empty_disk_is_formatted_and_mounted_for_good() -> None:
     (unit,) = box.files.values()
     assert "Before=garage-lite.service" in unit and "nodev" in unit
     (made,) = (words for words in box.ran if words[0] == "mkfs.ext4")
+    after = list(box.ran[box.ran.index(made) + 1])
+    assert after[-4:] == ["udevadm", "trigger", "--action=change", made[-1]]
     assert "nodiscard,root_owner=997:996" in made
     assert refused(found, id_of(found, "sda"), "sda") == "in_use"
 

@@ -38,7 +38,7 @@ class FileDisk(LocalSystem):
                 there = [str(self.image) if word == DEVICE else word for word in words]
                 assert there != list(words)
                 return super().run(*there, given=given, seconds=seconds)
-            case "systemctl":
+            case "systemctl" | "systemd-run":
                 return CommandResult(0, "", "")
         raise Refused("missing", f"{words[0]} is not for tests")
 
