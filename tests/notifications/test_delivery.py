@@ -96,7 +96,10 @@ async def test_a_delivery_times_out(node, hook, monkeypatch):
     assert hook.requests[0][2]["Event"] == "s3:TestEvent"
     monkeypatch.setattr(webhook, "SEND_SECONDS", 0.05)
     hook.responding.clear()
-    assert "did not respond in time" in (await node.do("TestNotificationTarget", {"name": "hook"}))["error"]
+    assert (
+        "did not respond in time"
+        in (await node.do("TestNotificationTarget", {"name": "hook"}))["error"]
+    )
 
 
 async def test_deleting_a_target_drops_its_events_and_raises_an_alert(node, hook):
