@@ -41,7 +41,8 @@ BOOT_SECONDS_MAX: Final = 180
 ANSWER_SECONDS_MAX: Final = 180
 EXPOSURE_MAX: Final = 1.5
 """What `systemd-analyze security` gives the service, of 10."""
-CARETAKER_EXPOSURE_MAX: Final = 2.0
+CARETAKER_EXPOSURE_MAX: Final = 2.4
+"""It runs as root, and without PrivateNetwork, which would hide the Wi-Fi adapter from it."""
 CARETAKER: Final = "/run/garage-lite-caretaker.socket"
 CONSOLE: Final = "http://127.0.0.1"
 OBJECT: Final = "http://127.0.0.1:3900/kept/object"
