@@ -40,8 +40,8 @@ class HostSystem(Protocol):
         ...
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:
-        """Replace a file atomically and durably. `mode` applies from the moment that the file is
-        created. Raises OSError."""
+        """Replace a file atomically and durably, creating its directory if needed. `mode` applies
+        from the moment that the file is created. Raises OSError."""
         ...
 
     def remove(self, path: str) -> None:
@@ -99,6 +99,7 @@ class LocalSystem:
         return sorted(os.listdir(path)) if os.path.isdir(path) else []
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:
+        os.makedirs(os.path.dirname(path), exist_ok=True)
         draft = f"{path}.draft"
         self.remove(draft)
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC

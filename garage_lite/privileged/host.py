@@ -9,6 +9,7 @@ import re
 from typing import Final
 
 from garage_lite.privileged.commands import HostSystem
+from garage_lite.privileged.disks import UNITS
 from garage_lite.privileged.protocol import RESPONSE_BYTES_MAX, Refused
 
 log = logging.getLogger("garage_lite.caretaker.board")
@@ -16,6 +17,14 @@ log = logging.getLogger("garage_lite.caretaker.board")
 NETWORK_MANAGER_UNIT: Final = "NetworkManager.service"
 """If NetworkManager is running, it would undo the Wi-Fi changes made here."""
 SUPPLICANT: Final = "/etc/wpa_supplicant/wpa_supplicant-{}.conf"
+START_WITH_ADAPTER: Final = """\
+# Made by Garage Lite when a Wi-Fi network was set in its console.
+[Install]
+WantedBy=
+WantedBy=sys-subsystem-net-devices-%i.device
+"""
+"""A drop-in that starts wpa_supplicant when its adapter appears. If it were started at boot, the
+network and the node would wait for an adapter that has been unplugged."""
 NETWORKS_MAX: Final = 8
 LOG_SECTIONS: Final = {
     "Garage Lite": ("--unit=garage-lite*", "--lines=1000"),
@@ -73,7 +82,8 @@ class HostControl:
         text = with_network(self._system.read(path), network, passphrase, country)
         self._system.replace(path, text, 0o600)
         unit = f"wpa_supplicant@{interface}.service"
-        for action in ("enable", "restart"):
+        self._system.replace(f"{UNITS}/{unit}.d/garage-lite.conf", START_WITH_ADAPTER)
+        for action in ("disable", "enable", "restart"):  # `reenable` fails on an instance
             self._run_checked("systemctl", action, unit)
 
     def set_hostname(self, name: str) -> None:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import shutil
 
 import pytest
 
+from garage_lite.privileged.commands import LocalSystem
 from garage_lite.privileged.host import NETWORKS_MAX, HostControl, with_network
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox
@@ -34,6 +36,35 @@ def test_a_wifi_is_joined_and_the_old_one_stays_known() -> None:
     assert f"ssid={b'Home'.hex()}\n\tpsk={key}\n}}" in text and "correct horse" not in text
     assert f"ssid={'Café #1'.encode().hex()}\n\tkey_mgmt=NONE\n\tpriority=1\n}}" in text
     assert text.startswith("country=FR\n") and text.count("priority") == 1
+
+
+SUPPLICANT_UNIT = """\
+[Unit]
+Requires=sys-subsystem-net-devices-%i.device
+Before=network.target
+[Service]
+ExecStart=/sbin/wpa_supplicant -i%I
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@pytest.mark.skipif(not shutil.which("systemctl"), reason="needs systemctl")
+def test_booting_does_not_wait_for_an_unplugged_wifi_adapter(tmp_path):
+    box = SimBox()
+    HostControl(box).join_wifi("Home", "correct horse", "FR")
+    system, unit = LocalSystem(), "wpa_supplicant@wlan0.service"
+    system.replace(f"{tmp_path}/lib/systemd/system/wpa_supplicant@.service", SUPPLICANT_UNIT)
+    systemctl = ("systemctl", f"--root={tmp_path}")
+    assert system.run(*systemctl, "enable", unit).status == 0  # as release 1225d80 did
+
+    for path, text in box.files.items():
+        system.replace(f"{tmp_path}{path}", text)
+    for argv in box.ran:
+        if argv[-1] == unit and "restart" not in argv:
+            assert system.run(*systemctl, *argv[1:]).status == 0
+    links = [(link.parent.name, link.name) for link in tmp_path.glob("etc/*/system/*.wants/*")]
+    assert links == [("sys-subsystem-net-devices-wlan0.device.wants", unit)]
 
 
 def test_a_network_s_file_does_not_grow() -> None:
