@@ -89,6 +89,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/updates/test_console.py::test_it_takes_a_signed_file_and_the_password",
         "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
+        "tests/web/console/handlers/test_pairing.py::test_boxes_join_together_while_a_voter_answers_late",
         "tests/web/http/test_garbage.py",
         "tests/web/transfer/test_takeover_nodes.py",
         "tests/cli/test_access.py",

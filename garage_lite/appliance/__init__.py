@@ -9,6 +9,7 @@ uses `join` and `restore`.
     config_edit       changes one setting in the text of garage.toml
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation
+    role              gives a new node its role in the layout
     restore           restores a node's identity from its recovery kit
     backup_search     finds backups on the machine's disks
     backup_restore    restores a backup for the wizard

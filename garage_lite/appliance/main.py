@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import json
 import logging
 import socket
@@ -27,6 +26,7 @@ from garage_lite.appliance.data_locations import DATA, METADATA, probe_location,
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.restore import restore_node
+from garage_lite.appliance.role import assign_role
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
@@ -45,8 +45,6 @@ from garage_lite.core.errors import (
     GarageLiteError,
     Unavailable,
 )
-from garage_lite.core.layout.roles import NodeRole
-from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.tasks import in_background
@@ -75,8 +73,6 @@ log = logging.getLogger("garage_lite.appliance")
 CONFIG_NAME: Final = "garage.toml"
 CONFIG_BYTES_MAX: Final = 64 * KIB
 CARD_CODE: Final = "garage-lite-setup.txt"
-JOIN_SECONDS_MAX: Final = 60.0
-"""Maximum time for the cluster layout to reach a node that has just joined."""
 DISK_CHECK_SECONDS: Final = 1.0
 RESTART_SECONDS: Final = 3.0
 """Time for the browser to load the page that announces a restart."""
@@ -353,7 +349,7 @@ class Appliance:
                 if not plan.existing_node:  # A node that resumes keeps its own limit.
                     limit = max(plan.capacity, STORAGE_LIMIT_BYTES_MIN)
                     await node.space.set_limit(limit)
-                await _assign_role(node, plan)
+                await assign_role(node, plan)
                 replace_whole(
                     self._files,
                     self._options.directory,
@@ -440,45 +436,6 @@ class Appliance:
         self._devices = {}
         if running is not None:
             await running.aclose()
-
-
-async def _assign_role(node: Node, plan: SetupPlan) -> None:
-    """Give the node a storage role unless it already has a role. Raises GarageLiteError."""
-    if plan.join or (plan.kit is not None and plan.kit.peers):
-        await _wait_for_layout(node)
-    if node.key.node in node.layout.history.current.roles:
-        return
-    roles = node.layout.history.current.roles.values()
-    zone = existing_spelling(plan.zone, {role.zone for role in roles})
-    taken = {tag for role in roles for tag in role.tags}
-    role = NodeRole(zone, plan.capacity, tuple(_unused_name(tag, taken) for tag in plan.tags))
-    await node.layout.stage({node.key.node: role}, None)
-    await node.layout.apply(node.layout.history.current.number + 1)
-
-
-def _unused_name(tag: str, taken: set[str]) -> str:
-    """Number a node's name if another node has it, since all flashed boxes have one host name.
-
-    A tag with a colon is no name.
-    """
-    if ":" in tag or tag not in taken:
-        return tag
-    return next(name for n in itertools.count(2) if (name := f"{tag}-{n}") not in taken)
-
-
-async def _wait_for_layout(node: Node) -> None:
-    """Wait until the cluster layout has arrived. Raises Unavailable on timeout."""
-    if node.layout.history.current.number:
-        return
-    known = asyncio.Event()
-    node.layout.on_change(known.set)
-    try:
-        async with asyncio.timeout(JOIN_SECONDS_MAX):
-            while not node.layout.history.current.number:
-                await known.wait()
-                known.clear()
-    except TimeoutError as error:
-        raise Unavailable("The cluster's nodes can't be reached yet; try again.") from error
 
 
 def _addresses(options: ApplianceOptions) -> dict[str, str | None]:

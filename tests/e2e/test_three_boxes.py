@@ -192,6 +192,13 @@ def card(page: Page, name: str) -> Locator:
     return page.locator(".node-cards > li", has=page.get_by_role("heading", name=name, exact=True))
 
 
+def see_closed(dialog: Locator) -> None:
+    """Wait until a submitted dialog closes. If it shows an error instead, fail with that text."""
+    error = dialog.page.locator("form > .error")
+    expect(dialog.filter(has_not=error)).to_have_count(0, timeout=SLOW_MS)
+    assert dialog.locator(error).all_inner_texts() == []
+
+
 def add(page: Page, box: Box, location: str, name: str, is_second: bool = False) -> None:
     code = box.setup_code()
     open_panel(page, "nodes")
@@ -205,7 +212,7 @@ def add(page: Page, box: Box, location: str, name: str, is_second: bool = False)
     if is_second:
         look(page, "add")
     press(dialog, "nearby.take_in")
-    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    see_closed(dialog)
     expect(listed.get_by_role("button", name=t("nearby.take_in"))).to_have_count(0)
     expect(card(page, name)).to_contain_text(location, timeout=SLOW_MS)
 
@@ -235,11 +242,11 @@ def remove_lost_node(page: Page, name: str) -> None:
     page.locator(".staged .button.primary").click()
     fill(dialog, "settings.password", PASSWORD)
     press(dialog, "staged.start")
-    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    see_closed(dialog)
     choose_remedy(page, "skip_dead")
     fill(dialog, "settings.password", PASSWORD)
     press(dialog, "trouble.do")
-    expect(dialog).to_have_count(0, timeout=SLOW_MS)
+    see_closed(dialog)
     see_health(page, "health.good")
     open_panel(page, "nodes")
     expect(card(page, "garage-4")).to_be_visible()
@@ -268,7 +275,7 @@ def delete(page: Page, name: str) -> None:
     page.get_by_role("checkbox", name=t("files.choose", name=name)).check()
     press(page.locator(".chosen"), "delete")
     press(page.get_by_role("dialog"), "delete")
-    expect(page.get_by_role("dialog")).to_have_count(0, timeout=SLOW_MS)
+    see_closed(page.get_by_role("dialog"))
     expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
 
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import http.client
 import json
 import shutil
+import signal
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -125,6 +127,41 @@ def test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined(
     finally:
         new.kill()
     assert status == 503 and "data of a node of another cluster" in told["message"]
+
+
+def adopt(visitor, box, zone):
+    asked = {"host": "127.0.0.1", "port": box.console_port, "zone": zone, "code": box.setup_code()}
+    return visitor.ask("POST", "/api/pairing/adopt", asked)
+
+
+def until(condition, box):
+    deadline = time.monotonic() + JOINED_SECONDS_MAX
+    while not condition():
+        assert time.monotonic() < deadline, box.log_tail()
+        time.sleep(0.05)
+
+
+@pytest.mark.timeout(600)
+def test_boxes_join_together_while_a_voter_answers_late(node, box, tmp_path):
+    """Both first fail to reach a majority, and then compete for the same layout version."""
+    late = [Appliance(_made(tmp_path / name)) for name in ("third", "fourth")]
+    visitor = Visitor(node)
+    with ThreadPoolExecutor() as threads, ExitStack() as stop:
+        for each in late:
+            each.start()
+            stop.callback(each.kill)
+        assert adopt(visitor, box, "cellar")[0] == 200
+        until(lambda: "cellar" in zones(visitor), box)
+
+        box.process.send_signal(signal.SIGSTOP)
+        replies = [threads.submit(adopt, visitor, each, "attic") for each in late]
+        for each, reply in zip(late, replies, strict=True):
+            until(lambda e=each, r=reply: r.done() or "tried again" in e.log.read_text(), each)
+        box.process.send_signal(signal.SIGCONT)
+
+        results = [reply.result() for reply in replies]
+        assert [status for status, _ in results] == [200, 200], results
+        until(lambda: zones(visitor).count("attic") == 2, box)
 
 
 def _made(directory: Path) -> Path:
