@@ -18,6 +18,7 @@ from typing import Final
 from garage_lite.web.server_messages import translate_message
 
 LANGUAGES: Final = {"en": "English", "fr": "Français"}
+LANGUAGE_COOKIE: Final = "gl_lang"
 DIRECTORY: Final = Path(__file__).parent / "locales"
 
 _WANTED: Final = re.compile(r"\s*([A-Za-z]{2,3})(?:-[\w-]+)?\s*(?:;\s*q=([\d.]+))?\s*")
@@ -60,6 +61,12 @@ def preferred(accept_language: str) -> str:
             except ValueError:
                 continue
     return max(wanted, key=lambda each: each[0])[1] if wanted else "en"
+
+
+def request_language(cookies: Mapping[str, str], headers: Mapping[str, str]) -> str:
+    """Return the language that the user chose, or else the one that the browser prefers."""
+    chosen = cookies.get(LANGUAGE_COOKIE, "")
+    return chosen if chosen in LANGUAGES else preferred(headers.get("Accept-Language", ""))
 
 
 _UNITS: Final = {

@@ -73,9 +73,12 @@ def test_an_import(watched, node, other):
     fill_server(dialog, other)
     press(dialog, "Next")
     dialog.get_by_label("unwanted").uncheck()
+    dialog.get_by_label("Copy objects that do not match their ETag").check()
     picture(page, "import-buckets")
-    press(dialog, "Start the import")
-    expect(page.get_by_text("anyone may: read it as a website")).to_be_visible()
+    with page.expect_request("**/v2/StartImport") as started:
+        press(dialog, "Start the import")
+    assert started.value.post_data_json["ignoreEtags"] is True
+    expect(page.get_by_text("Anyone may read it as a website")).to_be_visible()
     expect(page.get_by_text("Copied: 1 (5").first).to_be_visible()
     check_accessible(page)
     picture(page, "import-report")
@@ -90,7 +93,10 @@ def test_progress_and_cancel_in_french(page, node):
     counts |= {"done": 1, "doneBytes": 10**9, "total": 4, "totalBytes": 4 * 10**9}
     job = {"id": "1", "url": "http://source", "state": "running", "counts": counts}
     job |= {"startedAt": "2026-01-01T00:00:00Z", "secondsLeft": 290, "retrying": MARKUP}
-    job |= {"bytesPerSecond": 10**7, "buckets": [], "keys": [], "notes": [], "failures": []}
+    job |= {"bytesPerSecond": 10**7, "buckets": [], "keys": [], "notes": []}
+    conflict = "A different object was written here or came from another source. It was kept."
+    hint = "To replace it, import again with --overwrite."
+    job["failures"] = [{"bucket": "site", "key": "a", "message": f"{conflict} {hint}"}]
 
     def cancel(route):
         job["state"] = "canceled" if route.request.post_data_json == {"id": "1"} else "failed"
@@ -106,6 +112,10 @@ def test_progress_and_cancel_in_french(page, node):
     expect(page.get_by_text(MARKUP)).to_be_visible()
     check_fits(page)
     picture(page, "import-progress")
+    press(page, "Afficher le rapport")
+    expect(
+        page.get_by_text("avec l\u2019option « Remplacer les objets écrits ici ».")
+    ).to_be_visible()
     press(page, "Annuler l\u2019import")
     press(page.get_by_role("dialog"), "Annuler l\u2019import")
     expect(page.get_by_text("Annulé", exact=True)).to_be_visible()

@@ -9,13 +9,37 @@ from pathlib import Path
 import pytest
 
 import garage_lite
+from garage_lite.core.wire.features import Feature
 from garage_lite.web.i18n import translate
 from garage_lite.web.server_messages import CHARACTERS_MAX, catalog, translate_message
+from garage_lite.web.transfer.takeover.writer import PERMISSIONS
 
 SOURCE = Path(garage_lite.__file__).parent
-FULLY_TRANSLATED = ("web/https", "web/transfer", "web/admin/mirrors", "web/admin/notifications")
+FULLY_TRANSLATED = (
+    *("core/model/access", "core/model/notifications", "core/model/object_lock"),
+    *("web/https", "web/transfer", "web/admin/mirrors", "web/admin/notifications"),
+)
 """Every error that these packages raise for a user must have a translation."""
 INTERNAL_ERRORS = ("AssertionError", "InvariantBroken", "RuntimeError", "TypeError", "ValueError")
+FEATURE_NEEDED = (
+    "{} needs feature level {} on every node of the layout. Upgrade and connect these nodes"
+    " first: {}"
+)
+COMPOSED = (
+    (FEATURE_NEEDED, "Object Lock"),
+    ("Bucket {}: {}{}", "{}", "{}", ""),
+    ("Bucket restore{} {}", ""),
+    ("Bucket restore{} {}", " preview"),
+    ("The key {} has no preset{} on this bucket", "{}", ""),
+    ("The key {} has no preset{} on this bucket", "{}", " for {}"),
+    ("'{} must be a positive integer", "{}' for {} action"),
+    ("{} ({})", "access keys"),
+    ("{} ({})", "permissions of keys"),
+    ("node {} ({})", "{}", "it does not respond"),
+    ("node {} ({})", "{}", "it is still catching up"),
+    ("node {} ({})", "{}", "it sent a malformed response"),
+)
+"""Messages of the source whose entries spell out their first values, for the sake of grammar."""
 
 EXAMPLES = {
     "The node is not running yet.": "Le nœud n’a pas encore démarré.",
@@ -30,6 +54,16 @@ EXAMPLES = {
         "InvalidRequest (400): Le nœud est en train de s’arrêter."
     ),
     "Taken over: versioning, website.": "Repris : versionnage, site web.",
+    "Taken over: versioning, permissions of keys (2).": (
+        "Repris : versionnage, droits des clés (2)."
+    ),
+    "The bucket is public. Anyone may read 'website'. Anyone may list all objects.": (
+        "Le bucket est public. Tout le monde peut lire 'website'."
+        " Tout le monde peut lister tous les objets."
+    ),
+    "Bucket photos: nas does not respond. 2 more buckets failed.": (
+        "Bucket photos : nas ne répond pas. Autres buckets en échec : 2."
+    ),
     "Bucket not found: website": "Bucket introuvable : website",
     "Bucket not found: <b>$& {} \\1\n": "Bucket introuvable : <b>$& {} \\1\n",
     "No domain is set. Set one with `garage-lite domain set`.": (
@@ -55,6 +89,20 @@ def template(node):
     return text.strip().removesuffix(".")
 
 
+def counted_templates(node):
+    """Return the singular and the plural template of an f-string that calls `format_count`."""
+    if not isinstance(node, ast.JoinedStr):
+        return set()
+    text = ""
+    for part in node.values:
+        if isinstance(part, ast.Constant):
+            text += part.value
+        else:
+            noun = re.fullmatch(r"format_count\(.*, '(.*)'\)", ast.unparse(part.value))
+            text += f"{{}} {noun[1]}\0" if noun else "{}"
+    return {text.replace("\0", ending).strip().removesuffix(".") for ending in ("", "s")}
+
+
 def source_messages(root):
     found = set()
     for path in root.rglob("*.py"):
@@ -64,6 +112,7 @@ def source_messages(root):
                 id(p) for node in nodes if isinstance(node, ast.JoinedStr) for p in node.values
             }
             found |= {template(node) for node in nodes if id(node) not in parts}
+            found.update(*map(counted_templates, nodes))
     return found - {None}
 
 
@@ -71,7 +120,18 @@ def test_every_entry_is_a_message_in_the_source():
     known = source_messages(SOURCE) | {os.strerror(number) for number in errno.errorcode}
     # The S3 client puts a host before a phrase, and the other server's own words after it.
     known |= {f"{{}} {phrase} ({{}})" for phrase in known}
+    known.add(f"{PERMISSIONS}{{}}")
+    for outer, *values in COMPOSED:
+        assert outer in known
+        known.add(outer.format(*values, *["{}"] * outer.count("{}")))
     assert [english for english in catalog("fr") if english not in known] == []
+
+
+def test_every_worker_and_feature_has_an_entry():
+    names = {feature.title for feature in Feature}
+    for path in (SOURCE / "core/workers").rglob("*.py"):
+        names |= set(re.findall(r'^    name = "(.*)"$', path.read_text(encoding="utf-8"), re.M))
+    assert "Block scrub worker" in names and sorted(names - catalog("fr").keys()) == []
 
 
 @pytest.mark.parametrize("package", FULLY_TRANSLATED)

@@ -146,7 +146,7 @@ class RestoreJob:
         self._is_canceled = True
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(progress=f"{format_count(self.report.examined, 'key')}")
+        return WorkerProgress(progress=f"{format_count(self.report.examined, 'key')} examined")
 
     async def wait(self) -> None:
         """A job is never idle."""

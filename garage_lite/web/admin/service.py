@@ -47,6 +47,7 @@ from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
 from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
+from garage_lite.web.i18n import request_language
 
 log = logging.getLogger("garage_lite.web.admin.endpoint")
 
@@ -148,7 +149,7 @@ class AdminEndpoint:
     # --- public endpoints
 
     async def _page(self, request: web.BaseRequest) -> web.Response:
-        page = await status_page(self._context)
+        page = await status_page(self._context, request_language(request.cookies, request.headers))
         return _public_file(page.encode(), "text/html; charset=utf-8", CONTENT_SECURITY_POLICY)
 
     async def _manual(self, request: web.BaseRequest) -> web.Response:

@@ -7,21 +7,23 @@ the node's health and no secrets: no keys, bucket names or tokens.
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from hashlib import sha256
 from html import escape
 from typing import Final
 
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.notices import NoticeKind
-from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
-from garage_lite.units import format_size
+from garage_lite.core.workers.runtime.runner import WorkerStatus
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings
 from garage_lite.web.admin.handlers.statistics import stored_totals
 from garage_lite.web.admin.health.messages import notice_text, sentence_of
 from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
+from garage_lite.web.i18n import size_text, translate
+from garage_lite.web.server_messages import translate_message
 
 STYLE: Final = """
 :root{color-scheme:light dark;--ink:#1c1c1e;--soft:#5b5b62;--line:#d9d9de;--page:#fbfbfc;
@@ -38,12 +40,13 @@ h2{font-size:1rem;margin:2rem 0 .25rem}
 ul{margin:.5rem 0 0;padding-left:1.2rem}
 dl,table{margin:0;width:100%}
 dl>div{display:flex;flex-wrap:wrap;gap:0 1rem;padding:.4rem 0;border-bottom:1px solid var(--line)}
-dt{flex:0 0 9rem;color:var(--soft)}
+dt{flex:0 0 13rem;color:var(--soft)}
 dd{flex:1 1 13rem;margin:0}
 a{color:var(--link)}
 code{font-size:.9em}
-table{border-collapse:collapse}
+table{border-collapse:collapse;table-layout:fixed}
 th{font-weight:400;color:var(--soft);white-space:nowrap}
+th:first-child{width:46%}th:last-child{width:18%;padding-right:0}
 th,td{text-align:left;vertical-align:top;padding:.4rem .75rem .4rem 0;
 border-bottom:1px solid var(--line)}
 """
@@ -53,119 +56,122 @@ CONTENT_SECURITY_POLICY: Final = (
     f"default-src 'none'; style-src 'sha256-{_DIGEST}'; base-uri 'none'; form-action 'none';"
     " frame-ancestors 'none'"
 )
-_STATES: Final = {
-    WorkerState.BUSY: "working",
-    WorkerState.THROTTLED: "working (throttled)",
-    WorkerState.IDLE: "waiting for work",
-    WorkerState.DONE: "done",
-}
 
 
-async def status_page(context: AdminContext) -> str:
+async def status_page(context: AdminContext, language: str) -> str:
     """Render the complete HTML document."""
-    facts = context.facts
-    tone, sentence, remarks = await health_summary(context)
+    tone, sentence, remarks = await health_summary(context, language)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
-    workers = "".join(_worker_row(status) for status in context.background.runner.status())
+    columns = "".join(f"<th>{_label(language, key)}</th>" for key in ("worker", "state", "errors"))
+    workers = "".join(_worker_row(each, language) for each in context.background.runner.status())
     return (
-        '<!doctype html><html lang="en"><head><meta charset="utf-8">'
+        f'<!doctype html><html lang="{language}"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
-        f"<title>{escape(sentence)} – {escape(facts.hostname)}</title>"
+        f"<title>{escape(sentence)} – {escape(context.facts.hostname)}</title>"
         f"<style>{STYLE}</style></head><body><header><h1>Garage Lite</h1>"
         f'<p class="health {tone}" role="status">{escape(sentence)}</p>'
         f"{f'<ul>{listed}</ul>' if listed else ''}</header><main>"
-        f"<h2>Node</h2>{_list(_node_rows(context))}"
-        f"<h2>Stored</h2>{_list(await _stored_rows(context))}"
-        "<h2>Background work</h2><table><thead><tr><th>Worker</th><th>State</th><th>Errors</th>"
-        f"</tr></thead><tbody>{workers}</tbody></table></main>"
-        '<footer><p><a href="/manual/">Manual</a></p></footer></body></html>'
+        f"{_section(language, 'node', _node_rows(context, language))}"
+        f"{_section(language, 'stored', await _stored_rows(context, language))}"
+        f"<h2>{_label(language, 'work')}</h2><table><thead><tr>{columns}</tr></thead>"
+        f"<tbody>{workers}</tbody></table></main>"
+        f'<footer><p><a href="/manual/">{_label(language, "manual")}</a></p></footer></body></html>'
     )
 
 
-async def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]]:
+async def health_summary(
+    context: AdminContext, language: str = "en"
+) -> tuple[str, str, Sequence[str]]:
     """Return the node's health: "good", "warn" or "bad", a one-sentence summary, and the problems
     that need attention. Anyone may load the page, so it sends no request to other nodes."""
+    t = partial(translate, language)
     state = await cluster_state(context, ask_peers=False)
     remarks = [
-        sentence_of(HealthEvent(since_ms, Transition.BEGUN, problem), "en")
+        sentence_of(HealthEvent(since_ms, Transition.BEGUN, problem), language)
         for problem, since_ms in state.problems
     ]
     if not context.layout.ready:
-        return (
-            "warn",
-            "This node has no role yet, so it stores nothing.",
-            [
-                *remarks,
-                "To give it one, run garage-lite layout assign, then garage-lite layout apply.",
-            ],
-        )
-    remarks += map(zone_warning_text, zone_warnings(context.layout.history.current))
+        return "warn", t("status.no_role"), [*remarks, t("status.no_role_hint")]
+    warnings = zone_warnings(context.layout.history.current)
+    remarks += [zone_warning_text(warning, language) for warning in warnings]
     faults = (NoticeKind.ALARM, NoticeKind.COMPACTION_STOPPED)
     needs_attention = bool(remarks) or any(notice.kind in faults for notice in state.notices)
-    remarks += [notice_text(notice.kind.value, notice.names) for notice in state.notices]
+    remarks += [notice_text(notice.kind.value, notice.names, language) for notice in state.notices]
     status = health(context).status
     if status == "unavailable":
-        return "bad", "This node can't serve requests.", remarks
+        return "bad", t("status.unavailable"), remarks
     if status == "degraded":
-        return "warn", "This node is working, but some storage nodes are not responding.", remarks
+        return "warn", t("status.degraded"), remarks
     if needs_attention:
-        return "warn", "This node is running, but something needs your attention.", remarks
+        return "warn", t("status.attention"), remarks
     if remarks:
-        return "warn", "This node is running, with checks or copies still to finish.", remarks
-    return "good", "This node is working well.", remarks
+        return "warn", t("status.pending"), remarks
+    return "good", t("status.good"), remarks
 
 
-def _node_rows(context: AdminContext) -> list[tuple[str, str]]:
+def _label(language: str, key: str, **values: object) -> str:
+    """Return one of the page's texts as HTML."""
+    return escape(translate(language, f"status.{key}", **values))
+
+
+def _node_rows(context: AdminContext, language: str) -> dict[str, str]:
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
-    rows = [
-        ("Name", escape(facts.hostname)),
-        ("Node id", f"<code>{facts.node.hex()}</code>"),
-        ("Version", escape(facts.version)),
-        ("Region", escape(facts.region)),
-    ]
+    rows = {
+        "name": escape(facts.hostname),
+        "id": f"<code>{facts.node.hex()}</code>",
+        "version": escape(facts.version),
+        "region": escape(facts.region),
+    }
     if role is not None:
-        capacity = "none: a gateway" if role.capacity is None else format_size(role.capacity)
-        rows.append(("Zone", escape(role.zone)))
-        rows.append(("Capacity", capacity))
-    rows.append(("Layout version", str(context.layout.history.current.number)))
+        size = role.capacity
+        rows["zone"] = escape(role.zone)
+        rows["capacity"] = (
+            _label(language, "gateway") if size is None else size_text(language, size)
+        )
+    rows["layout"] = str(context.layout.history.current.number)
     return rows
 
 
-async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
-    rows = [("Buckets", str(len(context.catalog.buckets())))]
+async def _stored_rows(context: AdminContext, language: str) -> dict[str, str]:
+    rows = {"buckets": str(len(context.catalog.buckets()))}
     totals = await stored_totals(context)
     if totals is not None:
-        rows.append(("Objects", f"{totals.objects} ({format_size(totals.total_bytes)})"))
+        rows["objects"] = f"{totals.objects} ({size_text(language, totals.total_bytes)})"
     if (limit := context.blocks.files.space.limit) is not None:
-        rows.append(("Storage limit", format_size(limit)))
-    rows.append(("Data disks", _space_text(context.within_limit(context.data_space()))))
-    rows.append(("Metadata disk", _space_text(context.within_limit(context.try_metadata_space()))))
-    rows.append(("Resync queue", str(context.background.resync.length)))
+        rows["limit"] = size_text(language, limit)
+    rows["data_disks"] = _space_text(context.within_limit(context.data_space()), language)
+    metadata_space = context.within_limit(context.try_metadata_space())
+    rows["metadata_disk"] = _space_text(metadata_space, language)
+    rows["resync_queue"] = str(context.background.resync.length)
     return rows
 
 
-def _space_text(space: DiskSpace | None) -> str:
+def _space_text(space: DiskSpace | None, language: str) -> str:
     if space is None:
-        return "not responding"
-    return f"{format_size(space.available)} free of {format_size(space.total)}"
+        return _label(language, "not_responding")
+    free, total = size_text(language, space.available), size_text(language, space.total)
+    return _label(language, "free", free=free, total=total)
 
 
-def _list(rows: Sequence[tuple[str, str]]) -> str:
-    """Render a definition list. The values must already be HTML."""
-    items = "".join(f"<div><dt>{name}</dt><dd>{value}</dd></div>" for name, value in rows)
-    return f"<dl>{items}</dl>"
+def _section(language: str, title: str, rows: Mapping[str, str]) -> str:
+    """Render a definition list. `rows` maps the keys of labels to values that are already HTML."""
+    items = "".join(
+        f"<div><dt>{_label(language, key)}</dt><dd>{value}</dd></div>"
+        for key, value in rows.items()
+    )
+    return f"<h2>{_label(language, title)}</h2><dl>{items}</dl>"
 
 
-def _worker_row(status: WorkerStatus) -> str:
-    state = _STATES[status.state]
+def _worker_row(status: WorkerStatus, language: str) -> str:
+    message = partial(translate_message, language)
+    state = translate(language, f"status.state_{status.state.name.lower()}")
     if status.progress.progress is not None:
-        state += f", {status.progress.progress}"
+        state += f", {message(status.progress.progress)}"
     if status.progress.freeform:
-        state += f" ({'; '.join(status.progress.freeform)})"
+        state += f" ({' · '.join(map(message, status.progress.freeform))})"
     errors = str(status.errors)
     if status.consecutive_errors and status.last_error:
-        errors += f": {status.last_error}"
-    return (
-        f"<tr><td>{escape(status.name)}</td><td>{escape(state)}</td><td>{escape(errors)}</td></tr>"
-    )
+        errors = translate(language, "status.failing", count=errors, why=status.last_error)
+    cells = "".join(f"<td>{escape(text)}</td>" for text in (message(status.name), state, errors))
+    return f"<tr>{cells}</tr>"

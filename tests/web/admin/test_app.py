@@ -291,7 +291,7 @@ async def test_the_page_of_a_working_node(port: Port) -> None:
     for shown in (
         HERE.hex(),
         "v0.1.0",
-        "256.0 GB",
+        "256\u00a0GB",
         "attic&lt;b&gt;",
         "Block scrub worker",
         "not in use",
@@ -300,6 +300,19 @@ async def test_the_page_of_a_working_node(port: Port) -> None:
     assert re.search("Buckets</dt><dd>1<", text)
     for secret in (key["accessKeyId"], "hidden", TOKEN, "<b>", "<script"):
         assert secret not in text
+
+
+@pytest.mark.parametrize(
+    "headers", [{"Accept-Language": "fr-FR"}, {"Accept-Language": "en", "Cookie": "gl_lang=fr"}]
+)
+async def test_the_page_in_french(port: Port, headers: dict[str, str]) -> None:
+    await give_role(port.lone)
+    (directory,) = port.lone.context.blocks.files.directories
+    directory.failed = "Input/output error"
+    _, text, _ = await port.ask("GET", "/", headers=headers)
+    for shown in ('lang="fr"', "demande votre attention", "256\u00a0Go", "Vérification des blocs"):
+        assert shown in text
+    assert not re.search(r"\b(worker|the|has|error|waiting|free|use)\b", text)
 
 
 async def test_the_page_tells_what_is_wrong(port: Port) -> None:

@@ -125,7 +125,7 @@ async def test_what_could_harm_the_copy_waits_until_it_is_complete(lone):
     assert sum("It waits" in note.message for note in takeover.notes()) == 2
     notes = await run(lone, settings)
     assert photos(lone).lifecycle.value and default_retention(photos(lone)).days == 1
-    assert notes.startswith("public: The bucket is public. Without a key, anyone may: read all")
+    assert notes.startswith("public: The bucket is public. Anyone may read all objects.")
     assert "skipped" not in notes and "conflict" not in notes
 
 

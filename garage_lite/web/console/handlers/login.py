@@ -21,7 +21,6 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX
 from garage_lite.web.console.state.context import (
-    LANGUAGE_COOKIE,
     SESSION_COOKIE,
     AccessLevel,
     RequestContext,
@@ -29,7 +28,7 @@ from garage_lite.web.console.state.context import (
     as_json,
 )
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
-from garage_lite.web.i18n import LANGUAGES
+from garage_lite.web.i18n import LANGUAGE_COOKIE, LANGUAGES
 
 _YEAR_SECONDS: Final = 31_536_000
 

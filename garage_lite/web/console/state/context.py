@@ -37,12 +37,11 @@ from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
-from garage_lite.web.i18n import LANGUAGES, preferred, translate
+from garage_lite.web.i18n import request_language, translate
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.server_messages import translate_message
 
 SESSION_COOKIE: Final = "gl_s"
-LANGUAGE_COOKIE: Final = "gl_lang"
 MARKER_HEADER: Final = "X-Garage-Lite"
 """The header that marks requests from the console's own pages."""
 BODY_BYTES_MAX: Final = 256 * KIB
@@ -189,10 +188,7 @@ class RequestContext:
 
     @property
     def language(self) -> str:
-        chosen = self.request.cookies.get(LANGUAGE_COOKIE, "")
-        if chosen in LANGUAGES:
-            return chosen
-        return preferred(self.request.headers.get("Accept-Language", ""))
+        return request_language(self.request.cookies, self.request.headers)
 
     def t(self, key: str, **values: object) -> str:
         """Return a text in the user's language. The result is not HTML-escaped."""

@@ -53,6 +53,7 @@ DEFERRED_TEXTS: Final = (
     "presets.",
     "rewind.",
     "rules.",
+    "status.",
     "transfer.",
     "versions.",
 )

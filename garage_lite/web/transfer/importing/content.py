@@ -126,8 +126,8 @@ class EtagCheck:
         elif is_repeated:
             raise ObjectError(
                 "The content does not match its ETag, and was the same when read again. Either the"
-                " object is damaged at the source, or the source's ETags are not MD5 digests"
-                " (--ignore-etags copies it anyway)."
+                " object is damaged at the source, or the source's ETags are not MD5 digests."
+                " To copy it anyway, import again with --ignore-etags."
             )
         else:
             raise TemporaryError("The content that arrived does not match its ETag.")

@@ -63,8 +63,8 @@ T = TypeVar("T")
 
 SAME_CONTENT: Final = "The same content was already here, and keeps its own time and metadata."
 _CONFLICT: Final = (
-    "A different object was written here or came from another source. It was kept (--overwrite"
-    " replaces it)."
+    "A different object was written here or came from another source. It was kept. To replace it,"
+    " import again with --overwrite."
 )
 
 

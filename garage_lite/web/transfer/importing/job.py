@@ -196,13 +196,19 @@ class ImportJob:
         finally:
             notes = [(note.kind, note.message) for note in takeover.notes()]
             if is_versioned and not options.versions:
-                message = "The source keeps versions. Only --versions copies the older ones."
+                message = (
+                    "The source keeps versions. To copy the older ones, import again with"
+                    " --versions."
+                )
                 notes.append((Kind.WARNING.value, message))
             self._record.set_notes(bucket, notes)
             self._keep_key_notes()
         if not any(bits for _, bits in context.access.catalog.bucket_by_id(bucket_id).keys.items()):
             command = f"garage-lite bucket allow {shlex.quote(name)} --key KEY --read --write"
-            message = f"No access key has permissions for the bucket. To add one: {command}"
+            message = (
+                "No access key has permissions for the bucket. Grant them on its Access tab in"
+                f" the console, or run: {command}"
+            )
             self._record.set_notes(bucket, [*notes, (Kind.WARNING.value, message)])
 
     def _keep_key_notes(self) -> None:

@@ -114,7 +114,7 @@ class GarageTakeover:
         """Add the aliases that the bucket has never had. One that the owner removed stays so."""
         bucket = self._catalog.bucket_by_id(bucket_id)
         for key_id, name in (*((None, n) for n in source.global_aliases), *source.local_aliases):
-            what = f"the name {name}" + (f" for the access key {key_id}" if key_id else "")
+            what = f"the name {name} for the access key {key_id}" if key_id else f"the name {name}"
             if key_id is not None and not await self.take_key(key_id):
                 continue
             known = bucket.aliases if key_id is None else bucket.local_aliases

@@ -8,6 +8,7 @@ an earlier import are off during the copy. Every step can be repeated after a re
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, MalformedPolicy
@@ -42,6 +43,11 @@ _UNRESTRICTED: Final = (
     "Without the source's policy and public access block, it could allow more than the source does"
 )
 _INCOMPLETE: Final = "It waits for an import of this bucket that copies every object"
+_PUBLIC_WAYS: Final = {
+    "read": "Anyone may read {}.",
+    "list": "Anyone may list {}.",
+    "write": "Anyone may write or delete {}.",
+}
 
 
 async def read_settings(client: S3Client, bucket: str) -> SourceSettings:
@@ -269,15 +275,18 @@ class BucketTakeover:
 
 
 def _public_note(bucket: Bucket) -> str | None:
-    verbs = {"read": "read", "list": "list", "write": "write or delete"}
     ways = [
-        f"{verbs[kind]} {'all objects' if '*' in patterns else ', '.join(patterns[:3])}"
-        + (" and more" if "*" not in patterns and len(patterns) > 3 else "")
+        _PUBLIC_WAYS[kind].format(_named_objects(patterns))
         for kind, patterns in public_access(bucket).items()
         if patterns
     ]
     if bucket.website.value is not None and not blocks(bucket, Block.POLICY):
-        ways.append("read it as a website")
-    if not ways:
-        return None
-    return f"The bucket is public. Without a key, anyone may: {'; '.join(ways)}."
+        ways.append("Anyone may read it as a website.")
+    return " ".join(["The bucket is public.", *ways]) if ways else None
+
+
+def _named_objects(patterns: Sequence[str]) -> str:
+    if "*" in patterns:
+        return "all objects"
+    first = ", ".join(f"'{pattern}'" for pattern in patterns[:3])
+    return f"{first} and others" if patterns[3:] else first

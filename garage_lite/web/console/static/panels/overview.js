@@ -8,7 +8,7 @@ import { Events, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { bytes, inMinutes, loadServerTexts, number, percent, rate, relative, t } from "../texts.js";
+import { bytes, inMinutes, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { BackupSummary } from "./settings/backup.js";
 import { kitState } from "./settings/kit.js";
@@ -23,7 +23,7 @@ async function fetchOverview() {
   // A node can be up but unable to serve reads, for example during recovery. The failed request is
   // better evidence than the reported health.
   if (!statistics) health.status = "unavailable";
-  if ([...current.troubles, ...events].some(({ detail }) => detail?.reason)) await loadServerTexts();
+  if (workers.length || [...current.troubles, ...events].some(({ detail }) => detail?.reason)) await loadServerTexts();
   return { health, nodes: status.nodes, statistics, workers, current, events };
 }
 
@@ -115,7 +115,7 @@ export function NodeState({ node }) {
 
 const Workers = ({ workers }) => html`
   <section class="stack"><h2>${t("work.title")}</h2><ul class="card work">${workers.map((worker) => html`
-    <li key=${worker.id}><span>${worker.name}</span><span class="soft">${worker.progress ?? ""}
+    <li key=${worker.id}><span>${serverText(worker.name)}</span><span class="soft">${serverText(worker.progress ?? "")}
       ${worker.queueLength > 0 && ` ${t("work.left", { n: worker.queueLength })}`}</span></li>`)}</ul></section>`;
 
 /** Show this node's traffic, from its in-memory history. */

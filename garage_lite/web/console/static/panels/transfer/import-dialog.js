@@ -28,7 +28,8 @@ export function ImportDialog({ close, started }) {
     if (source.buckets.length && !chosen.length) throw new Error(t("transfer.choose_one"));
     // Without names, the import also takes the keys that have no bucket.
     const buckets = source.isListed && chosen.length === source.buckets.length ? [] : chosen;
-    await started(await change("StartImport", { ...source.access, buckets, versions: form.has("versions"), overwrite: form.has("overwrite") }));
+    const options = { versions: form.has("versions"), overwrite: form.has("overwrite"), ignoreEtags: form.has("ignoreEtags") };
+    await started(await change("StartImport", { ...source.access, buckets, ...options }));
     close();
   };
   const back = () => {
@@ -69,6 +70,7 @@ function Choices({ buckets }) {
       ${buckets.map((name) => html`<${Check} key=${name} label=${sanitizeName(name)} name="bucket" value=${name} checked=${chosen.has(name)} onChange=${() => toggle(name)} />`)}</fieldset>
     <fieldset class="stack tight"><legend>${t("transfer.options")}</legend>
       <${Check} label=${t("transfer.versions")} hint=${t("transfer.versions_hint")} name="versions" />
-      <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite" /></fieldset>
+      <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite" />
+      <${Check} label=${t("transfer.ignore_etags")} hint=${t("transfer.ignore_etags_hint")} name="ignoreEtags" /></fieldset>
     <p class="hint">${t("transfer.settings_hint")}</p>`;
 }

@@ -2,10 +2,10 @@
 import { change, read, useQuery } from "../../api.js";
 import { FormDialog } from "../../parts/dialog.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
-import { dateTime, sanitizeName, serverText, t } from "../../texts.js";
+import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { ImportDialog } from "./import-dialog.js";
-import { Findings, Progress, Totals } from "./progress.js";
+import { Findings, Progress, reportText, Totals } from "./progress.js";
 
 const SECONDS = 2;
 const STATE_TAGS = { complete: "good", incomplete: "warn", failed: "bad" };
@@ -39,7 +39,7 @@ function Import({ job, isLatest, reload }) {
   return html`<article class="stack transfer">
     <div class="spread"><div><h3 class="mono">${job.url}</h3><p class="soft small-text">${dateTime(job.startedAt)}</p></div><${State} ...${job} /></div>
     ${isRunning ? html`<${Progress} run=${job} />` : html`<${Totals} counts=${job.counts} />`}
-    ${job.error && html`<${Notice} kind="bad">${serverText(sanitizeName(job.error))}<//>`}
+    ${job.error && html`<${Notice} kind="bad">${reportText(job.error)}<//>`}
     ${isLatest && !isRunning && !job.complete && html`<p class="hint">${t("transfer.run_again")}</p>`}
     <div class="row">
       <button class="button small" aria-expanded=${isOpen} onClick=${() => setToggled(!isOpen)}>${t(isOpen ? "transfer.hide_report" : "transfer.show_report")}</button>
@@ -55,7 +55,7 @@ function Report({ id, isRunning }) {
     ${buckets.map((bucket) => html`<div key=${bucket.name} class="stack tight">
       <h4>${sanitizeName(bucket.name)} <${State} state=${bucket.state} complete=${!bucket.counts.failed && !bucket.counts.conflicts} /></h4>
       <div class="soft small-text"><${Totals} counts=${bucket.counts} /></div>
-      ${bucket.error && html`<p class="error">${serverText(sanitizeName(bucket.error))}</p>`}
+      ${bucket.error && html`<p class="error">${reportText(bucket.error)}</p>`}
       <${Notes} notes=${bucket.settings} /></div>`)}
     ${keys.length > 0 && html`<div class="stack tight"><h4>${t("keys.title")}</h4><${Notes} notes=${keys} /></div>`}
     <${Findings} title=${t("transfer.notes")} findings=${notes} />
@@ -63,4 +63,4 @@ function Report({ id, isRunning }) {
 }
 
 const Notes = ({ notes }) => notes.map(({ kind, message }) => html`
-  <p class="small-text"><${Tag} kind=${NOTE_TAGS[kind]}>${t(`transfer.note_${kind}`)}<//> <span>${serverText(sanitizeName(message))}</span></p>`);
+  <p class="small-text"><${Tag} kind=${NOTE_TAGS[kind]}>${t(`transfer.note_${kind}`)}<//> <span>${reportText(message)}</span></p>`);

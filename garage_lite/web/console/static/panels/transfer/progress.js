@@ -3,6 +3,10 @@ import { Notice, ProgressBar } from "../../parts/status.js";
 import { bytes, inMinutes, rate, sanitizeName, serverText, t } from "../../texts.js";
 import { html } from "../../view.js";
 
+/** Return a message of a report. Flags of the command line are named as the import dialog labels them. */
+export const reportText = (message) => serverText(sanitizeName(message)).replace(/ --(versions|overwrite|ignore-etags)\.$/,
+  (_, flag) => ` ${t("transfer.option", { name: t(`transfer.${flag.replace("-", "_")}`) })}.`);
+
 export function Progress({ run: { counts, bytesPerSecond, secondsLeft, retrying } }) {
   const { done, doneBytes, total, totalBytes } = counts;
   const share = totalBytes ? doneBytes / totalBytes : total ? done / total : 0;
@@ -25,5 +29,5 @@ export const Totals = ({ counts }) => html`<p>${t("transfer.totals", {
 export const Findings = ({ title, findings, total = 0 }) => findings.length > 0 && html`
   <div class="stack tight"><h4>${title}</h4>
     ${findings.map(({ bucket, key, message, count = 1 }) => html`<p class="small-text">
-      <span class="mono">${sanitizeName(bucket ? `${bucket}/${key}` : key)}</span>${count > 1 && ` ${t("transfer.more", { n: count - 1 })}`}<br />${serverText(sanitizeName(message))}</p>`)}
+      <span class="mono">${sanitizeName(bucket ? `${bucket}/${key}` : key)}</span>${count > 1 && ` ${t("transfer.more", { n: count - 1 })}`}<br />${reportText(message)}</p>`)}
     ${total > findings.length && html`<p class="soft small-text">${t("transfer.more", { n: total - findings.length })}</p>`}</div>`;
