@@ -345,6 +345,7 @@ def collecting_afterwards() -> Iterator[None]:
 
     Collections during a run free next to nothing, and finalizers that run at arbitrary moments
     would make it unrepeatable. A cluster that is unreachable on exit is traversed only once.
+    Some are still reachable then, so every tenth collection is a full one.
     """
     if not gc.isenabled():
         yield
@@ -353,7 +354,7 @@ def collecting_afterwards() -> Iterator[None]:
     try:
         yield
     finally:
-        gc.collect(1)
+        gc.collect(2 if gc.get_count()[2] >= 9 else 1)
         gc.enable()
 
 
