@@ -107,6 +107,7 @@ _PASSWORD_PROTECTED: Final = (
     "/v1/layout/apply",
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
+    "/v2/PurgeBlocks",
     "/v2/SetBackupSchedule",
     "/v2/CreateAdminToken",
     "/v2/UpdateAdminToken",

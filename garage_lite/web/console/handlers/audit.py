@@ -78,6 +78,8 @@ def _node_name(admin: AdminContext, text: str) -> str:
 
 def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str, Any]:
     """Return the names in a request's fields, which may be any JSON."""
+    if action == "ConnectClusterNodes" and isinstance(fields, list):
+        fields = {"nodes": fields}
     if not isinstance(fields, dict):
         return {}
     fields = {**_mapping(fields.get("body")), **fields}
@@ -142,6 +144,8 @@ def _resolved(admin: AdminContext, action: str, fields: dict[str, Any]) -> dict[
     nodes = [ids.get("node")]
     if isinstance(fields.get("roles"), list):
         nodes = [_mapping(role).get("id") for role in fields["roles"]]
+    if action == "ConnectClusterNodes" and isinstance(peers := fields.get("nodes"), list):
+        nodes = [peer.partition("@")[0] for peer in peers if isinstance(peer, str)]
     if names := [_node_name(admin, node) for node in nodes if isinstance(node, str)]:
         found["node"] = names
     return found
@@ -189,7 +193,10 @@ def record(ctx: RequestContext, response: web.StreamResponse) -> None:
 def _result(response: web.StreamResponse) -> Mapping[str, Any]:
     body = response.body if isinstance(response, web.Response) else None
     is_json = response.content_type == "application/json"
-    return _mapping(json.loads(body)) if is_json and isinstance(body, bytes) else {}
+    found = json.loads(body) if is_json and isinstance(body, bytes) else None
+    if isinstance(found, list):  # one result for each item of the request
+        return {"failed": any(_mapping(each).get("success") is False for each in found)}
+    return _mapping(found)
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:

@@ -51,6 +51,7 @@ DEFERRED_TEXTS: Final = (
     "network.",
     "policy.",
     "presets.",
+    "rescue.",
     "rewind.",
     "rules.",
     "status.",

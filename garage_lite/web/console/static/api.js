@@ -77,8 +77,8 @@ export const change = (operation, body, query, password) =>
   request(`/v2/${operation}`, { method: "POST", body, query, password });
 
 /** Call an operation on one node ("self" or an id). Return its response or throw its error. */
-export async function onNode(node, operation, body) {
-  const response = await request(`/v2/${operation}`, { query: { node }, body });
+export async function onNode(node, operation, body, password) {
+  const response = await request(`/v2/${operation}`, { query: { node }, body, password });
   const failed = Object.values(response.error ?? {});
   if (!failed.length) return Object.values(response.success)[0];
   await loadServerTexts();

@@ -9,8 +9,10 @@ import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
 import { html, useState } from "../view.js";
+import { NewAddress } from "./nodes/address.js";
 import { Invitations } from "./nodes/invitations.js";
 import { Limit } from "./nodes/limit.js";
+import { MissingBlocks } from "./nodes/missing.js";
 import { RebalanceProgress } from "./nodes/rebalance.js";
 import { Role } from "./nodes/role.js";
 import { Staged } from "./nodes/staged.js";
@@ -22,10 +24,13 @@ const fetchNodes = async () => {
   return { nodes: status.nodes, layout, pending: lacksCopies(current) };
 };
 
-export function Panel() {
+export const Panel = ({ parts }) => parts[0] === "missing" && parts[1] ? html`<${MissingBlocks} key=${parts[1]} node=${parts[1]} />` : html`<${Nodes} />`;
+
+function Nodes() {
   const result = useQuery(fetchNodes, [], 5);
   const [editing, setEditing] = useState(null);
   const [limiting, setLimiting] = useState(null);
+  const [dialing, setDialing] = useState(null);
   const [leaving, setLeaving] = useState(null);
   return html`
     <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
@@ -37,9 +42,10 @@ export function Panel() {
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
         <${ZoneWarnings} warnings=${layout.zoneWarnings} />
         <p class="soft">${durabilityText(layout.durability, pending)}</p>
-        <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} limit=${() => setLimiting(node)} leave=${() => setLeaving(node)} />`)}</ul>
+        <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} limit=${() => setLimiting(node)} dial=${() => setDialing(node)} leave=${() => setLeaving(node)} />`)}</ul>
         ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
         ${leaving && html`<${RemoveNodeDialog} node=${leaving} close=${() => setLeaving(null)} reload=${result.reload} />`}
+        ${dialing && html`<${NewAddress} node=${dialing} close=${() => setDialing(null)} reload=${result.reload} />`}
         ${limiting && html`<${Limit} node=${limiting} close=${() => setLimiting(null)} reload=${result.reload} />`}
         ${editing && html`<${Role} node=${editing} nodes=${nodes} layout=${layout} close=${() => setEditing(null)} reload=${result.reload} />`}`;
     }}<//>`;
@@ -54,7 +60,7 @@ function RemoveNodeDialog({ node, close, reload }) {
     <p>${t("nodes.leave_hint")}</p><//>`;
 }
 
-function Node({ node, layout, edit, limit, leave }) {
+function Node({ node, layout, edit, limit, dial, leave }) {
   const disk = node.dataPartition;
   const role = layout.roles.find(({ id }) => id === node.id);
   const used = disk ? 1 - disk.available / disk.total : 0;
@@ -74,6 +80,6 @@ function Node({ node, layout, edit, limit, leave }) {
       <div class="actions">${role || node.isUp
         ? html`<button class="button small" onClick=${edit}><${Icon} name="settings" />${t(role ? "nodes.change" : "nodes.give_role")}</button>`
         : !node.draining && html`<button class="button small" onClick=${leave}><${Icon} name="trash" />${t("remove")}</button>`}
-        ${node.isUp && html`<button class="button small" onClick=${limit}>${t("limit.name")}</button>`}</div>
+        <button class="button small" onClick=${node.isUp ? limit : dial}>${t(node.isUp ? "limit.name" : "rescue.address")}</button></div>
     </li>`;
 }

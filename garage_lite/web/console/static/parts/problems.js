@@ -5,11 +5,13 @@ import { change, needsPassword } from "../api.js";
 import { go, to } from "../router.js";
 import { dateTime, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { Field, FormDialog, Password } from "./dialog.js";
+import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Notice } from "./status.js";
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
+
+const routeOf = (name, node) => ["bring_back", "see_hurt_files"].includes(name) ? ["nodes", "missing", node] : ROUTES[name];
 
 export const Problems = ({ problems, reload }) => problems.length > 0 && html`
   <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node} problem=${problem} reload=${reload} />`)}</section>`;
@@ -27,8 +29,8 @@ function Problem({ problem, reload }) {
       ${problem.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${problem.actions.map((action) => html`
         <li key=${action.name + action.by}><span>${t(`action.${action.name}`, { by: action.by })}
           ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
-          ${action.calls.length > 0 ? html`<button class="button small" onClick=${() => setRemedy(action)}>${t("trouble.do")}</button>`
-            : ROUTES[action.name] && html`<a class="button small" href=${to(...ROUTES[action.name])}>${t("trouble.do")}</a>`}</li>`)}</ul></details>`}
+          ${routeOf(action.name) ? html`<a class="button small" href=${to(...routeOf(action.name, problem.node))}>${t("trouble.do")}</a>`
+            : action.calls.length > 0 && html`<button class="button small" onClick=${() => setRemedy(action)}>${t("trouble.do")}</button>`}</li>`)}</ul></details>`}
     </div>${remedy && html`<${RemedyDialog} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
@@ -37,9 +39,7 @@ function RemedyDialog({ action, close, reload }) {
     const [first] = action.calls;
     const staged = first.operation === "UpdateClusterLayout";
     for (const { operation, query, body } of staged ? [first] : action.calls) {
-      const filled = JSON.parse(body, (_, value) => typeof value === "string"
-        ? action.asksFor.reduce((text, name) => text.replaceAll(`$${name}`, fields[name]), value) : value);
-      await change(operation, filled, query, fields.password);
+      await change(operation, JSON.parse(body), query, fields.password);
     }
     if (staged) go("nodes");
     else await reload();
@@ -48,8 +48,7 @@ function RemedyDialog({ action, close, reload }) {
     <${FormDialog} title=${t("trouble.sure")} action=${t("trouble.do")} danger=${action.isFinal} close=${close} submit=${submit}>
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
-      ${action.calls.length === 1 && needsPassword(action.calls[0].operation) && html`<${Password} />`}
-      ${action.asksFor.map((name) => html`<${Field} key=${name} label=${t(`trouble.${name}`)} name=${name} required autocomplete="off" />`)}<//>`;
+      ${action.calls.length === 1 && needsPassword(action.calls[0].operation) && html`<${Password} />`}<//>`;
 }
 
 /** The most recent events of all nodes. */
