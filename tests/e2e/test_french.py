@@ -32,6 +32,25 @@ def test_messages_and_sizes_are_formatted(french_page):
     assert found == [*EXAMPLES.values(), "0 octet", "1 octet", "2 octets", "1,5 ko"]
 
 
+def test_the_end_of_a_retention_is_formatted(french_page):
+    locked = "Access Denied because the version is protected by Object Lock in compliance mode"
+    script = 'async (text) => (await import("/static/texts.js")).serverText(text)'
+    found = french_page.evaluate(script, f"{locked} until 2031-06-15T12:00:00.000Z.")
+    assert re.search(r"en mode conformité jusqu.au 1[56] juin 2031", found), found
+
+
+def test_a_failed_test_alert_is_translated(french_page, node):
+    """The node's answers are replaced, so that no alert is sent."""
+    page = french_page
+    settings = {"webhook": {"host": "nas"}, "mail": None, "awaySeconds": 300}
+    sent = [{"by": "webhook", "error": "nas does not respond."}]
+    page.route("**/v2/GetAlertSettings", lambda route: route.fulfill(json=settings))
+    page.route("**/v2/SendTestAlert", lambda route: route.fulfill(json=sent))
+    page.goto(f"{node.url}/#/settings")
+    page.get_by_role("button", name=french("alerts.test")).click()
+    expect(page.get_by_text("nas ne répond pas.")).to_be_visible()
+
+
 def test_a_bucket_on_a_phone(french_page, watched, node):
     page = french_page
     watched[1].tolerated = ["400 (Bad Request)"]
@@ -56,3 +75,9 @@ def test_a_bucket_on_a_phone(french_page, watched, node):
     alias.press("Enter")
     expect(page.get_by_text("il ne doit pas ressembler à une adresse IP")).to_be_visible()
     picture(page, "french-bucket-360")
+
+    node.create_key("application-with_a_long_name")
+    page.locator(".tabs").get_by_role("link", name=french("bucket.access")).click()
+    permissions = page.get_by_role("region", name=french("bucket.access"), exact=True)
+    expect(permissions.get_by_role("link", name="with_a_long_name")).to_be_visible()
+    assert permissions.evaluate("(table) => table.scrollWidth <= table.clientWidth")

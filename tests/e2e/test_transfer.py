@@ -116,8 +116,8 @@ def test_progress_and_cancel_in_french(page, node):
     expect(
         page.get_by_text("avec l\u2019option « Remplacer les objets écrits ici ».")
     ).to_be_visible()
-    press(page, "Annuler l\u2019import")
-    press(page.get_by_role("dialog"), "Annuler l\u2019import")
+    press(page, "Arrêter l\u2019import")
+    press(page.get_by_role("dialog"), "Arrêter l\u2019import")
     expect(page.get_by_text("Annulé", exact=True)).to_be_visible()
 
 

@@ -97,7 +97,8 @@ def test_english_uses_the_usual_terms() -> None:
 
 
 def test_french_uses_one_term_for_each_thing() -> None:
-    assert offending("fr", r"(?i)\b(grappes?|seaux?|noeuds?|boîtiers?|clefs?|tu|toi)\b") == {}
+    avoided = "grappes?|seaux?|noeuds?|boîtiers?|clefs?|paramètres|tu|toi"
+    assert offending("fr", rf"(?i)\b({avoided})\b") == {}
 
 
 def test_french_punctuation_has_no_break_spaces() -> None:

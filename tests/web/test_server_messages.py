@@ -25,7 +25,10 @@ FEATURE_NEEDED = (
     "{} needs feature level {} on every node of the layout. Upgrade and connect these nodes"
     " first: {}"
 )
+LOCKED = "Access Denied because the version is protected by Object Lock in {} mode until {}"
 COMPOSED = (
+    (LOCKED, "governance"),
+    (LOCKED, "compliance"),
     (FEATURE_NEEDED, "Object Lock"),
     ("Bucket {}: {}{}", "{}", "{}", ""),
     ("Bucket restore{} {}", ""),

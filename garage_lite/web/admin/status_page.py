@@ -46,9 +46,10 @@ a{color:var(--link)}
 code{font-size:.9em}
 table{border-collapse:collapse;table-layout:fixed}
 th{font-weight:400;color:var(--soft);white-space:nowrap}
-th:first-child{width:46%}th:last-child{width:18%;padding-right:0}
+th:first-child{width:42%}th:last-child{width:18%;padding-right:0}
 th,td{text-align:left;vertical-align:top;padding:.4rem .75rem .4rem 0;
 border-bottom:1px solid var(--line)}
+@media (max-width:30rem){table{font-size:.8125rem}}
 """
 
 _DIGEST: Final = base64.b64encode(sha256(STYLE.encode()).digest()).decode()

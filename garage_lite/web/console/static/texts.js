@@ -57,10 +57,12 @@ export async function loadServerTexts() {
 }
 
 const QUOTES = { en: "“$1”", fr: "«\u00a0$1\u00a0»" };
+const END_TIME = /( until | jusqu’au )(\d{4}-\d\d-\d\dT[\d:.]+Z)/g;
 
-/** Return a message of the server, such as an error, in the user's language. */
-export const serverText = (message) =>
-  (translateMessage?.(message) ?? message).replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language]);
+/** Return a message of the server, such as an error, in the user's language and time zone. */
+export const serverText = (message) => (translateMessage?.(message) ?? message)
+  .replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language])
+  .replace(END_TIME, (whole, until, time) => (Number.isNaN(Date.parse(time)) ? whole : until + dateTime(time)));
 
 async function fetchTexts(name) {
   const response = await fetch(`/static/texts/${name}.json`);

@@ -35,7 +35,7 @@ export function Notifications({ bucket }) {
         <span><strong>${rule.target}</strong> <span class="mono">${rule.prefix}*${rule.suffix}</span><br />
           <span class="soft small-text">${rule.events.map(eventText).join(", ")}</span></span>
         <${AsyncButton} class="button small" run=${() => remove(rule.id)}>${t("remove")}<//></li>`)}</ul>`}
-      <div class="row">${targets.length ? html`<button class="button" onClick=${() => setAdding(true)}>${t("notify.add")}</button>`
+      <div class="actions">${targets.length ? html`<button class="button" onClick=${() => setAdding(true)}>${t("notify.add")}</button>`
         : html`<a class="button" href=${to("settings")}>${t("notify.define")}</a>`}</div>
       ${adding && html`<${FormDialog} title=${t("notify.add")} action=${t("save")} close=${() => setAdding(false)} submit=${add}>
         <${Field} label=${t("notify.target")} name="destination">${(attributes) => html`<select ...${attributes}>

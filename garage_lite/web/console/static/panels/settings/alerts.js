@@ -4,7 +4,7 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
-import { currentLanguage, t } from "../../texts.js";
+import { currentLanguage, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const MINUTES = [5, 15, 60, 240];
@@ -18,7 +18,7 @@ export function Alerts() {
   };
   const test = () => withToast(async () => {
     const sent = await change("SendTestAlert");
-    for (const { by, error } of sent) toast(error ?? t("alerts.sent", { by: t(`alerts.${by}`) }), error ? "bad" : "good");
+    for (const { by, error } of sent) toast(error ? serverText(error) : t("alerts.sent", { by: t(`alerts.${by}`) }), error ? "bad" : "good");
   });
   const remove = (channel) => () => withToast(() => set({ [channel]: { remove: true } }), t("saved"));
   return html`<section class="card stack"><div><h2>${t("alerts.title")}</h2><p class="hint">${t("alerts.hint")}</p></div>

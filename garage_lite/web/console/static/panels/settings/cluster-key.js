@@ -3,7 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
-import { dateTime, t } from "../../texts.js";
+import { dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 export function ClusterKey() {
@@ -22,7 +22,7 @@ export function ClusterKey() {
   };
   return html`<section class="card stack"><div><h2>${t("cluster_key.title")}</h2><p class="hint">${t("cluster_key.hint")}</p></div>
     <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
-      ${fileError && html`<${Notice} kind="bad">${fileError}<//>`}
+      ${fileError && html`<${Notice} kind="bad">${serverText(fileError)}<//>`}
       ${keys.some((key) => key.isMissing) && html`<${Notice} kind="bad">${t("cluster_key.missing")}<//>`}
       ${keys.some((key) => key.isOnlyCopy) && html`<${Notice} kind="warn">${t("cluster_key.only_copy")}<//>`}
       ${keys.length === 0 ? html`<p class="soft">${t("cluster_key.none")}</p>` : html`

@@ -16,7 +16,7 @@ export function NotificationTargets() {
   const dropped = nodes.reduce((sum, node) => sum + node.dropped, 0);
   const test = (name) => withToast(async () => {
     const { error } = await change("TestNotificationTarget", { name });
-    toast(error ?? t("targets.accepted"), error ? "bad" : "good");
+    toast(error ? serverText(error) : t("targets.accepted"), error ? "bad" : "good");
   });
   const save = async ({ name, url, token }) => {
     if (!editing.name && result.data.some((each) => each.name === name.trim())) throw new Error(t("targets.exists"));
@@ -38,11 +38,11 @@ export function NotificationTargets() {
         : html`<p class="soft">${t("targets.none")}</p>`}
       ${dropped > 0 && html`<${Notice} kind="warn">${t("targets.dropped", { count: dropped })}<//>`}
       <div class="row"><button class="button" onClick=${() => setEditing({})}>${t("targets.add")}</button></div>`}<//>
-    ${editing && html`<${FormDialog} title=${editing.name ?? t("targets.add")} action=${t("save")} close=${() => setEditing(null)} submit=${save}>
+    ${editing && html`<${FormDialog} title=${editing.name ? t("targets.replace_title", editing) : t("targets.add")} action=${t("save")} close=${() => setEditing(null)} submit=${save}>
       ${!editing.name && html`<${Field} label=${t("targets.name")} hint=${t("targets.name_hint")} name="name" required autofocus autocomplete="off" />`}
       <${Field} label=${t("targets.url")} name="url" type="url" required placeholder="https://app.example.org/s3-events" />
       <${Field} label=${t("targets.token")} hint=${t("targets.token_hint")} name="token" type="password" autocomplete="new-password" /><//>`}
-    ${deleting && html`<${FormDialog} title=${deleting} action=${t("targets.delete")} danger close=${() => setDeleting(null)} submit=${remove}>
+    ${deleting && html`<${FormDialog} title=${t("targets.delete_sure", { name: deleting })} action=${t("targets.delete")} danger close=${() => setDeleting(null)} submit=${remove}>
       <p>${t("targets.delete_hint")}</p><//>`}</section>`;
 }
 

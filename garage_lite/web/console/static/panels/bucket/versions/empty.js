@@ -2,7 +2,7 @@
 import { change } from "../../../api.js";
 import { Dialog, Field } from "../../../parts/dialog.js";
 import { ErrorNotice, Notice, ProgressBar } from "../../../parts/status.js";
-import { bytes, number, sanitizeName, t } from "../../../texts.js";
+import { bytes, number, sanitizeName, serverText, t } from "../../../texts.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
 import { isNameOf, nameOf } from "../name.js";
 
@@ -80,6 +80,6 @@ function Report({ report, size }) {
       <dt>${t("emptying.markers")}</dt><dd>${number(report.deleteMarkers)}</dd>
       <dt>${t("emptying.uploads")}</dt><dd>${number(report.uploads)}</dd></dl>
     ${report.kept > 0 && html`<ul class="names">${report.keptExamples.map(({ key, versionId, reason }) => html`
-      <li key="${key} ${versionId}"><div><strong>${sanitizeName(key)}</strong><p class="soft small-text">${reason}</p></div></li>`)}</ul>`}
+      <li key="${key} ${versionId}"><div><strong>${sanitizeName(key)}</strong><p class="soft small-text">${serverText(reason)}</p></div></li>`)}</ul>`}
     ${report.kept > EXAMPLES_MAX && html`<p class="soft">${t("uploads.more", { n: report.kept - EXAMPLES_MAX })}</p>`}`;
 }
