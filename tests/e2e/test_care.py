@@ -134,6 +134,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     check_accessible(page)
     picture(page, "advice")
     page.get_by_role("button", name="Continue").click()
+    expect(page.get_by_role("dialog")).to_contain_text("old-pi is offline or unreachable.")
     page.get_by_role("dialog").get_by_role("button", name="Continue").click()
     expect(page.get_by_role("heading", name="Staged changes")).to_be_visible()
     expect(page.get_by_text("will change to: cellar, 100 GB")).to_be_visible()

@@ -31,10 +31,10 @@ function Problem({ problem, reload }) {
           ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
           ${routeOf(action.name) ? html`<a class="button small" href=${to(...routeOf(action.name, problem.node))}>${t("trouble.do")}</a>`
             : action.calls.length > 0 && html`<button class="button small" onClick=${() => setRemedy(action)}>${t("trouble.do")}</button>`}</li>`)}</ul></details>`}
-    </div>${remedy && html`<${RemedyDialog} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
+    </div>${remedy && html`<${RemedyDialog} problem=${problem} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
-function RemedyDialog({ action, close, reload }) {
+function RemedyDialog({ problem, action, close, reload }) {
   const submit = async (fields) => {
     const [first] = action.calls;
     const staged = first.operation === "UpdateClusterLayout";
@@ -46,6 +46,7 @@ function RemedyDialog({ action, close, reload }) {
   };
   return html`
     <${FormDialog} title=${t("trouble.sure")} action=${t("trouble.do")} danger=${action.isFinal} close=${close} submit=${submit}>
+      <p>${t(`alert.${problem.kind}.text`, problem.detail)}</p>
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
       ${action.calls.length === 1 && needsPassword(action.calls[0].operation) && html`<${Password} />`}<//>`;
