@@ -23,6 +23,8 @@ FREE_BYTES_MIN: Final = 2 * GIB
 FOLDER: Final = "garage-lite"
 METADATA: Final = "meta"
 DATA: Final = "data"
+MOVING: Final = "moving"
+"""Holds the unfinished copy of a node that is being moved."""
 _PROBE_NAME: Final = "garage-lite-trial"
 _PROBE_BYTES: Final = 4 * MIB
 _PROBE_WRITES: Final = 16
@@ -141,7 +143,7 @@ def _owner(files: Files, path: str) -> str:
 def _has_foreign_files(names: list[str]) -> bool:
     """Return whether any entry was not created by a node. A node's files must not be mixed with
     others."""
-    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", "lost+found/", _PROBE_NAME})
+    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", f"{MOVING}/", "lost+found/", _PROBE_NAME})
 
 
 def _is_below(path: str, directory: str) -> bool:

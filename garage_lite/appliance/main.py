@@ -3,6 +3,7 @@
     <directory>/console.json, setup-code    console account (web/console/auth/account.py)
     <directory>/setup.json                  progress of the setup wizard
     <directory>/garage.toml                 the node's configuration, written by the wizard
+    <directory>/offline-job.json            a requested repair or move (offline_jobs.py)
 
 The console's ports stay open and unchanged for the lifetime of the process. If the node fails to
 start or its disk is missing, the console shows the error.
@@ -25,10 +26,12 @@ from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
+from garage_lite.appliance.offline_jobs import JobRunner
 from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.role import assign_role
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.appliance.setup_notice import publishing_setup_notice
+from garage_lite.backup.host import Host
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
 from garage_lite.config.paths import typed_path
@@ -43,6 +46,7 @@ from garage_lite.core.errors import (
     ConfigError,
     DataDirError,
     GarageLiteError,
+    StorageFailed,
     Unavailable,
 )
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
@@ -56,7 +60,6 @@ from garage_lite.privileged.protocol import SOCKET, Refused
 from garage_lite.server.main import (
     install_signal_handlers,
     serving,
-    startup_error_message,
     tune_interpreter,
 )
 from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
@@ -140,6 +143,7 @@ async def _run(options: ApplianceOptions) -> int:
             console.machine = appliance
             stop.push_async_callback(appliance.stop)
             stop.push_async_callback(appliance.restorer.stop)
+            stop.push_async_callback(appliance.jobs.stop)
             await stop.enter_async_context(
                 advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
             )
@@ -150,6 +154,7 @@ async def _run(options: ApplianceOptions) -> int:
             )
             await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
             notifier.ready()
+            await appliance.jobs.start_requested()
             await appliance.resume()
             notify_launcher(appliance.failure)
             await stop.enter_async_context(in_background(appliance.follow_disk()))
@@ -189,7 +194,7 @@ class Appliance:
         restart: Callable[[], None],
     ) -> None:
         """`restart` shuts the process down with a status that makes systemd start it again."""
-        self.failure = ""
+        self.failure, self.is_damaged = "", False
         self.hostname = socket.gethostname()
         self._options, self._console_listeners, self._notifier = (
             options,
@@ -208,6 +213,11 @@ class Appliance:
         self._restart = restart
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
+        self.jobs = JobRunner(Host(), self.settings, self._resume_after_job)
+
+    async def _resume_after_job(self) -> bool:
+        await self.resume()
+        return self._running is not None
 
     @property
     def s3_port(self) -> int:
@@ -247,6 +257,8 @@ class Appliance:
                 # reports a file that can't be read.
                 with contextlib.suppress(ConfigError):
                     origin_check.set_public_url((await self.settings.addresses()).console)
+                if self.jobs.uses_files:
+                    return
                 await asyncio.to_thread(self._check_disk)
                 config = load(self._config_path, GlobalFlags())
                 origin_check.set_public_url(config.console.public_url)
@@ -256,11 +268,8 @@ class Appliance:
                     self._awaited_directory = await asyncio.to_thread(self._unmarked, config)
                     raise
             except (GarageLiteError, OSError) as error:
-                self.failure = (
-                    startup_error_message(error)
-                    if isinstance(error, GarageLiteError)
-                    else str(error)
-                )
+                self.failure = error.message if isinstance(error, GarageLiteError) else str(error)
+                self.is_damaged = isinstance(error, StorageFailed)
                 log.error("The node failed to start: %s", self.failure)
             else:
                 self.failure = ""

@@ -28,11 +28,11 @@ class SettingsFile:
     def __init__(self, files: Files, path: str, restart: Callable[[], bool]) -> None:
         """`restart` restarts the process if something would start it again, and returns whether it
         does."""
-        self._files, self._path, self.restart = files, path, restart
+        self._files, self.path, self.restart = files, path, restart
         self._lock = asyncio.Lock()
 
     async def addresses(self) -> Addresses:
-        found = read_settings(await asyncio.to_thread(self._read))
+        found = read_settings(await asyncio.to_thread(self.read))
         console = found.get("console")
         url = console.get("public_url", "") if isinstance(console, dict) else ""
         return Addresses(str(found.get("rpc_public_addr", "")), str(url))
@@ -49,7 +49,7 @@ class SettingsFile:
 
     def _with_data_directory(self, text: str, path: str) -> str:
         """Add the directory for blocks below `path`. Each disk's share follows its size."""
-        config, added = load(self._path, GlobalFlags()), f"{path}/{DATA}"
+        config, added = load(self.path, GlobalFlags()), f"{path}/{DATA}"
         if any(each.path == added for each in config.data_dir):
             return text
         own = {self._marked_by(each.path) for each in config.data_dir} - {""}
@@ -75,18 +75,19 @@ class SettingsFile:
 
     async def _change(self, edit: Callable[[str], str]) -> None:
         async with self._lock:
-            await asyncio.to_thread(lambda: self._replace(edit(self._read())))
+            await asyncio.to_thread(lambda: self.replace(edit(self.read())))
 
-    def _read(self) -> str:
+    def read(self) -> str:
+        """Return the text. This blocks."""
         try:
-            return (read_whole(self._files, self._path, _BYTES_MAX) or b"").decode()
+            return (read_whole(self._files, self.path, _BYTES_MAX) or b"").decode()
         except UnicodeDecodeError as error:
-            raise ConfigError(f"{self._path} is not saved as UTF-8") from error
+            raise ConfigError(f"{self.path} is not saved as UTF-8") from error
 
-    def _replace(self, text: str) -> None:
-        """Replace the file, but only by one that the node accepts."""
-        directory, _, name = self._path.rpartition("/")
-        draft = f"{self._path}.draft"
+    def replace(self, text: str) -> None:
+        """Replace the file, but only by one that the node accepts. This blocks."""
+        directory, _, name = self.path.rpartition("/")
+        draft = f"{self.path}.draft"
         replace_whole(self._files, directory, f"{name}.draft", text.encode())
         try:
             load(draft, GlobalFlags())

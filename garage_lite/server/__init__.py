@@ -7,6 +7,7 @@ admin_context     builds the context of the admin operations
 mirrors           connects the mirrors to the node
 default_bucket    creates the default access key and bucket
 first_start       gives a node in a volume its role and the key of MINIO_ROOT_USER
+doctor            checks and repairs the files of a stopped node
 discovery         peer discovery through Consul or Kubernetes
 otlp              exports spans to an OpenTelemetry collector
 """

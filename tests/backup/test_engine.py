@@ -13,13 +13,13 @@ from garage_lite.backup.create import create
 from garage_lite.backup.folder import describe
 from garage_lite.backup.format import INDEX, INDEX_COPY, BackupFailed, block_path
 from garage_lite.backup.source import stopped_node
-from garage_lite.cli.local.doctor import OfflineNode, examine_node
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import DataDirError, InvalidArgument
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.block import snapshot_hold
+from garage_lite.server.doctor import OfflineNode, examine_node
 from tests.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost, content, ignore
 from tests.core.store.world import Bytes
 from tests.sim.harness.loop import run

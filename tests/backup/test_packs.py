@@ -6,7 +6,6 @@ import pytest
 
 from garage_lite.backup.create import create
 from garage_lite.backup.source import stopped_node
-from garage_lite.cli.local.doctor import OfflineNode, examine_node
 from garage_lite.core.block.pack_format import pack_path
 from garage_lite.core.block.pack_index import INDEX_TABLES
 from garage_lite.core.disk.lsm import repair
@@ -15,6 +14,7 @@ from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.lsm.manifest import FORMAT, decode_manifest
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.server.doctor import OfflineNode, examine_node
 from tests.backup.test_engine import OBJECTS, first_block, simulated
 from tests.backup.world import BLOCK_BYTES, FOLDER, SimHost, content, ignore
 

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.local.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
+from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.durability.test_kill import BUCKET, begun, connect
 from tests.process import NodeProcess

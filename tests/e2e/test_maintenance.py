@@ -12,10 +12,13 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from garage_lite.appliance.main import DISK_GONE_STATUS
+from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
-from tests.e2e.browser import check_accessible, check_fits, opened, picture
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.client import Client
 from tests.e2e.test_box import SetUp
+from tests.e2e.test_rescue import look
 from tests.privileged.host import SimBox, SimDisk, Twin
 
 
@@ -108,6 +111,63 @@ def test_the_settings_replace_a_shell(browser: Browser, box: SetUp, machine: Sim
     assert box.ask("/login", other_name)[0] == 200
     added = Path(machine.disks["sda"].mounted, "garage-lite")
     assert (added / "data" / "garage-lite-marker").exists()
+
+
+def store_a_file(box):
+    client = Client(box)
+    path, content = f"{client.bucket('photos')}/content", bytes(range(256)) * 1000
+    assert client.call("PUT", path, content, key="a").status == 200
+    return lambda: Client(box).call("GET", path, key="a").body == content
+
+
+def test_damaged_metadata_is_repaired_from_the_failure_page(browser: Browser, box: SetUp) -> None:
+    is_readable, cookie = store_a_file(box), box.log_in()
+    box.stop()
+    (box.storage / "meta/metalog" / MANIFEST).write_bytes(b"damaged" * 20)
+    box.start()
+    wait_for(box, "/", 503, {"Cookie": f"gl_s={cookie}"})
+    with opened(browser) as (page, watched):
+        watched.tolerated = ["400 (Bad Request)", "503 (Service Unavailable)"]
+        page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
+        page.goto(box.url)
+        look(page, "repair-offer")
+        page.get_by_role("link", name="Repair the metadata").click()
+        page.get_by_label("Password").fill("not the password")
+        page.get_by_role("button", name="Start the repair").click()
+        expect(page.get_by_role("alert")).to_have_text("Incorrect password.")
+        look(page, "repair")
+        page.get_by_label("Password").fill(PASSWORD)
+        page.get_by_role("button", name="Start the repair").click()
+        expect(page.get_by_text("The node is running.")).to_be_visible()
+        expect(page.get_by_text("lost data can only come from a backup")).to_be_visible()
+        page.get_by_text("Technical details").click()
+        expect(page.get_by_text("a new manifest was written").first).to_be_visible()
+        look(page, "repair-result")
+    assert is_readable()
+
+
+def test_the_node_moves_to_another_disk(browser: Browser, box: SetUp, machine: SimBox) -> None:
+    is_readable, cookie = store_a_file(box), box.log_in()
+    with opened(browser) as (page, watched):
+        page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
+        page.goto(f"{box.url}/#/settings")
+        expect(page.get_by_role("link", name="Repair the metadata")).to_be_visible()
+        page.get_by_role("link", name="Move to another disk").click()
+        page.get_by_role("radio", name="<b>New</b> disk").check()
+        page.get_by_label("Password").fill(PASSWORD)
+        look(page, "move")
+        watched.tolerated.append("net::ERR_")  # the restart may overtake the next page's icon
+        page.get_by_role("button", name="Start the move").click()
+        ended_with(box, START_AGAIN)
+        box.start()
+        wait_for(box, "/v2/GetClusterHealth", 200, {"Cookie": f"gl_s={cookie}"})
+        page.goto(box.url)
+        expect(page.get_by_text("The old files were deleted.")).to_be_visible()
+        look(page, "move-result")
+        page.get_by_role("link", name="Back to the console").click()
+        expect(page.get_by_role("navigation", name="Main")).to_be_visible()
+    assert is_readable() and not list(box.storage.iterdir())
+    assert f"{machine.disks['sda'].mounted}/garage-lite/meta" in box.config.read_text()
 
 
 def test_the_node_follows_its_disk(box: SetUp, tmp_path: Path) -> None:

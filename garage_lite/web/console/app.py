@@ -74,6 +74,7 @@ from garage_lite.web.console.wizard import (
     cluster,
     connect,
     location,
+    offline_jobs,
     restore,
     storage,
 )
@@ -95,6 +96,7 @@ MODULES: Final = (
     host,
     addresses,
     add_disk,
+    offline_jobs,
     backups,
     audit,
 )

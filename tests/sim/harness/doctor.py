@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.cli.local.doctor import OfflineNode, examine_node
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.findings import Findings, Severity
+from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.sim.harness.files import SimFiles
 

@@ -8,7 +8,7 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
-from garage_lite.web.console.state.machine import Machine
+from garage_lite.web.console.state.machine import JobState, Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE, WizardEvent
@@ -22,6 +22,8 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     machine, progress = ctx.console.machine, ctx.console.progress
     if machine is not None and machine.restorer.progress is not None:
         return see_other(PROGRESS_PAGE)
+    if machine is not None and _has_job(machine):
+        return see_other("/maintenance")
     if machine is not None and machine.failure:
         return _stopped(ctx, machine)
     if progress is not None and progress.page() != "/":
@@ -31,12 +33,24 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     return page
 
 
+def _has_job(machine: Machine) -> bool:
+    """Return whether a repair or move is running, or its outcome has not been shown yet."""
+    job = machine.jobs.job
+    return job is not None and job.state is not JobState.REQUESTED and not job.is_seen
+
+
 def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
     """Return the page that explains why the node does not start, shown in place of the console."""
-    t = ctx.t
+    t, repair = ctx.t, ""
+    if machine.is_damaged:
+        repair = (
+            f"<p>{escape(t('job.damaged'))}</p>"
+            f'<p><a class="button" href="/maintenance/repair">{escape(t("job.repair"))}</a></p>'
+        )
     body = (
         f"{notice(machine.failure, 'bad')}"
         f'<form method="post" action="/setup/retry">{button(t("setup.retry"))}</form>'
+        f"{repair}"
         f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(t('setup.gone_hint'))}</p>"
         f'<form method="post" action="/setup/again">{button(t("setup.again"), "")}</form></details>'
     )
@@ -54,7 +68,7 @@ async def retry(ctx: RequestContext) -> web.StreamResponse:
 async def restart_setup(ctx: RequestContext) -> web.StreamResponse:
     """Restart the wizard at the choice of a disk, for a node that does not start."""
     machine, progress = ctx.console.machine, ctx.console.progress
-    if machine is not None and progress is not None and machine.failure:
+    if machine is not None and progress is not None and machine.failure and not _has_job(machine):
         await progress.advance(WizardEvent.GIVEN_UP)
         await machine.abandon_node()
     return see_other("/")

@@ -7,7 +7,8 @@ mounted; see wizard/disks.py.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import Enum
 from typing import Protocol
 
 from garage_lite.core.health.backups import Progress
@@ -145,6 +146,51 @@ class MachineSettings(Protocol):
         ...
 
 
+class JobState(Enum):
+    REQUESTED = "requested"
+    RUNNING = "running"
+    ENDED = "ended"
+
+
+@dataclass(slots=True)
+class OfflineJob:
+    """A job that needs a stopped node."""
+
+    kind: str
+    """Either "repair" or "move"."""
+    target: str = ""
+    """The directory that a move fills."""
+    state: JobState = JobState.REQUESTED
+    percent: int = 0
+    failure: str = ""
+    results: list[str] = field(default_factory=list)
+    """The suffixes of the translation keys that describe the outcome."""
+    details: list[str] = field(default_factory=list)
+    """What a repair found and did, in English."""
+    is_seen: bool = False
+    """Whether the owner has been shown the outcome."""
+
+
+class OfflineJobs(Protocol):
+    """Runs one job at a time, and starts the node afterwards."""
+
+    job: OfflineJob | None
+    """The latest job of this process."""
+
+    async def request(self, job: OfflineJob) -> bool:
+        """Run the job at the next start, and return whether the process restarts by itself.
+
+        Raises GarageLiteError or OSError.
+        """
+        ...
+
+    def start(self, job: OfflineJob) -> None:
+        """Run the job in the background, unless one is running. The node must not be running."""
+        ...
+
+    def cancel(self) -> None: ...
+
+
 class Machine(Protocol):
     """The operations that the wizard may perform on the machine."""
 
@@ -181,6 +227,14 @@ class Machine(Protocol):
     def failure(self) -> str:
         """Why the configured node is not running, or "" if it is running or none is configured."""
         ...
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether `failure` is damaged metadata, which a repair may fix."""
+        ...
+
+    @property
+    def jobs(self) -> OfflineJobs: ...
 
     @property
     def restorer(self) -> Restorer: ...

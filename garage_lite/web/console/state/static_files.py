@@ -43,6 +43,7 @@ DEFERRED_TEXTS: Final = (
     "domain.",
     "emptying.",
     "exposure.",
+    "job.",
     "key_import.",
     "links.",
     "lock.",

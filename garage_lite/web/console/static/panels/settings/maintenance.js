@@ -41,6 +41,7 @@ async function readScrub() {
 
 export function Maintenance() {
   const result = useQuery(readScrub, [], POLL_SECONDS);
+  const isAppliance = useQuery(() => request("/api/box/addresses"), []).data;
   const launch = (repairType) => onNode("self", "LaunchRepairOperation", { repairType });
   const scrub = (command) => () => withToast(async () => {
     await launch({ scrub: command });
@@ -57,5 +58,6 @@ export function Maintenance() {
         ${progress && html`<dt>${t("machine.scrub_current")}</dt><dd>${t("machine.scrub_percent", { percent: number(Math.floor(parseFloat(progress))) })}</dd>`}
         <dt>${t("machine.scrub_damaged")}</dt><dd>${number(damaged)}</dd></dl>
       <div class="row"><${AsyncButton} class="button" run=${scrub(progress ? "cancel" : "start")}>${t(progress ? "machine.scrub_cancel" : "machine.scrub_start")}<//>
-        <${AsyncButton} class="button" run=${repair}>${t("machine.repair")}<//></div>`}<//></section>`;
+        <${AsyncButton} class="button" run=${repair}>${t("machine.repair")}<//>
+        ${isAppliance && html`<a class="button" href="/maintenance/repair">${t("job.repair")}</a>`}</div>`}<//></section>`;
 }
