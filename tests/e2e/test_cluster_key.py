@@ -59,5 +59,16 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             press(page, "Import")
             expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
             assert s3.get_object(Bucket="first", Key="a")["Body"].read() == b"secret"
+            page.goto("about:blank")
+
+            box.stop()
+            key_file.unlink()
+            box.start()
+            page.goto(f"{box.url}/#/settings")
+            press(page, "Give up this key")
+            page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
+            page.get_by_role("dialog").get_by_role("button", name="Give up this key").click()
+            expect(page.get_by_role("dialog")).to_have_count(0)
+            expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
     finally:
         box.kill()

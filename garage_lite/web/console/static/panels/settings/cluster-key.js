@@ -1,6 +1,7 @@
-// The cluster keys of server-side encryption: their state, rotation, and import from a recovery kit.
+// The cluster keys of server-side encryption: their state, rotation, import from a recovery kit, and
+// giving up a lost key.
 import { change, read, useQuery } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../texts.js";
@@ -20,23 +21,30 @@ export function ClusterKey() {
     toast(t("cluster_key.imported"));
     await result.reload();
   };
+  const giveUp = async ({ password }) => {
+    await change("GiveUpClusterKey", { id: dialog.id }, undefined, password);
+    await result.reload();
+  };
   return html`<section class="card stack"><div><h2>${t("cluster_key.title")}</h2><p class="hint">${t("cluster_key.hint")}</p></div>
     <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
       ${fileError && html`<${Notice} kind="bad">${serverText(fileError)}<//>`}
       ${keys.some((key) => key.isMissing) && html`<${Notice} kind="bad">${t("cluster_key.missing")}<//>`}
       ${keys.some((key) => key.isOnlyCopy) && html`<${Notice} kind="warn">${t("cluster_key.only_copy")}<//>`}
       ${keys.length === 0 ? html`<p class="soft">${t("cluster_key.none")}</p>` : html`
-        <ul class="names">${keys.map((key) => html`<${Key} key=${key.id} info=${key} />`)}</ul>
+        <ul class="names">${keys.map((key) => html`<${Key} key=${key.id} info=${key} giveUp=${() => setDialog(key)} />`)}</ul>
         <p class="hint">${t("cluster_key.file", { file })} ${isOnDataDisk && t("cluster_key.on_data_disk")}</p>
         <div><button class="button" onClick=${() => setDialog("rotate")}>${t("cluster_key.rotate")}</button></div>`}
       ${keys.some((key) => key.isMissing) && html`<div><button class="button primary" onClick=${() => setDialog("restore")}>${t("cluster_key.import_title")}</button></div>`}`}<//>
     ${dialog === "rotate" && html`<${FormDialog} title=${t("cluster_key.rotate")} action=${t("cluster_key.rotate_action")} close=${close} submit=${rotate}>
       <p>${t("cluster_key.rotate_hint")}</p><//>`}
+    ${dialog?.id && html`<${FormDialog} title=${t("cluster_key.give_up_title", dialog)} action=${t("cluster_key.give_up")} danger close=${close} submit=${giveUp}>
+      <p>${t("cluster_key.give_up_hint")}</p><${Password} /><//>`}
     ${dialog === "restore" && html`<${FormDialog} title=${t("cluster_key.import_title")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
       <${Field} label=${t("kit.title")} name="kit" type="file" accept=".txt,text/plain" required />
       <${Field} label=${t("kit.phrase")} name="phrase" required autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`}</section>`;
 }
 
-const Key = ({ info }) => html`<li><span><strong class="mono">${info.id}</strong>${" "}
+const Key = ({ info, giveUp }) => html`<li><span><strong class="mono">${info.id}</strong>${" "}
   ${info.isMissing ? html`<${Tag} kind="bad">${t("cluster_key.tag_missing")}<//>` : info.isCurrent && info.nodes.length > 0 && html`<${Tag} kind="good">${t("cluster_key.tag_current")}<//>`}<br />
-  <span class="soft small-text">${dateTime(info.created)} · ${t("cluster_key.nodes", { n: info.nodes.length })} · ${info.isSaved ? t("cluster_key.saved") : t("cluster_key.unsaved")}</span></span></li>`;
+  <span class="soft small-text">${dateTime(info.created)} · ${t("cluster_key.nodes", { n: info.nodes.length })} · ${info.isSaved ? t("cluster_key.saved") : t("cluster_key.unsaved")}</span></span>
+  ${info.isMissing && html`<button class="button small" onClick=${giveUp}>${t("cluster_key.give_up")}</button>`}</li>`;
