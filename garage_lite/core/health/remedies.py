@@ -87,6 +87,8 @@ class Situation:
     """The nodes that are down and have not acknowledged the newest layout version."""
     to_give_up: Collection[str] = ()
     """The nodes that are down, and whose data the layout change needs."""
+    is_factor_automatic: bool = False
+    """Whether the replication factor follows the number of storage nodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +186,8 @@ def _node_off(node: str, situation: Situation) -> Iterator[RemedyAction]:
     )
     yield _restoration(situation)
     stores = any(role.node == node and role.capacity is not None for role in situation.roles)
-    for action in (*_replacements(node, situation), *_removal(node, situation)):
+    shrinking = _shrinking(situation) if stores else ()
+    for action in (*_replacements(node, situation), *_removal(node, situation), *shrinking):
         if stores and not situation.safety.least and action.refusal is None:
             yield replace(action, calls=(), refusal=UnavailableReason.LAST_COPY)
         else:
@@ -208,6 +211,18 @@ def _removal(node: str, situation: Situation) -> Iterator[RemedyAction]:
     if any(role.node == node for role in storing) and left < needed:
         refusal = UnavailableReason.TOO_FEW_NODES
     yield _layout_change("remove_node", [{"id": node, "remove": True}], situation, refusal)
+
+
+def _shrinking(situation: Situation) -> Iterator[RemedyAction]:
+    """Yield the action that goes on with fewer copies, if too few storage nodes are running.
+
+    It removes all offline storage nodes at once, because those that stay must vote on the change.
+    """
+    storing = [role for role in situation.roles if role.capacity is not None]
+    changes = [{"id": role.node, "remove": True} for role in storing if not role.is_up]
+    left = len(storing) - len(changes)
+    if situation.is_factor_automatic and changes and 0 < left < situation.safety.copies:
+        yield _layout_change("fewer_copies", changes, situation, None)
 
 
 def _replacements(node: str, situation: Situation) -> Iterator[RemedyAction]:

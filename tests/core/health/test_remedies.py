@@ -37,6 +37,27 @@ def test_the_last_copies_are_never_given_up_for_a_node_that_is_off() -> None:
     assert offered["wait"].refusal is None and offered["shut_out"].is_final
 
 
+def test_an_automatic_factor_may_shrink_to_the_running_nodes():
+    assert "fewer_copies" not in actions(ConditionKind.NODE_OFF)
+    automatic = replace(SITUATION, is_factor_automatic=True)
+
+    def removed(roles):
+        offered = actions(ConditionKind.NODE_OFF, replace(automatic, roles=roles))
+        calls = offered["fewer_copies"].calls[:1] if "fewer_copies" in offered else ()
+        return [change["id"] for call in calls for change in call.parameters["roles"]]
+
+    a, b, c = ROLES
+    assert removed((a, b, c)) == ["c"]
+    assert removed((a, b._replace(is_up=False), c)) == ["b", "c"]
+    assert removed((a, b, c, a._replace(node="d"))) == []
+    assert removed((a._replace(capacity=None), c)) == []
+
+    no_copy = replace(automatic, safety=Safety(3, 0, False, False))
+    (problem,) = problems_of([(HealthCondition(ConditionKind.NODE_OFF, "c"), 5)], no_copy)
+    (refused,) = (action for action in problem.actions if action.name == "fewer_copies")
+    assert refused.refusal is UnavailableReason.LAST_COPY and not refused.calls
+
+
 def test_a_spare_node_takes_the_whole_place() -> None:
     offered = actions(ConditionKind.NODE_OFF, replace(SITUATION, spare=(("d", "lille-2"),)))
     update, preview, apply = offered["replace_node:lille-2"].calls

@@ -88,7 +88,7 @@ class ClusterLayout:
         self._clock = clock
         self.node = node
         self._configured = configured
-        self._grows = grows
+        self.grows = grows
         self.mode = mode
         self._elect = elect
         self._editing = asyncio.Lock()
@@ -373,7 +373,7 @@ class ClusterLayout:
     def _with_configured_factors(self, history: LayoutHistory, now_us: int) -> LayoutHistory:
         staged = history.staging.staged_parameters
         wanted = replace(self._configured, zone_redundancy=staged.zone_redundancy)
-        if self._grows:
+        if self.grows:
             roles = {**history.current.roles, **history.staged_roles()}
             nodes = sum(role is not None and role.capacity is not None for role in roles.values())
             wanted = replace(

@@ -198,6 +198,7 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         max(current.copies, current.data_copies),
         [node for node, why in obstacles.items() if why is Obstacle.ACK],
         [node for node, why in obstacles.items() if why is Obstacle.DATA],
+        context.layout.grows,
     )
 
 
