@@ -6,7 +6,8 @@
 The image is written to a larger disk and booted in QEMU. The test then acts as the user: it puts
 settings on the card, reads the setup code from the screen, completes the wizard, stores objects on
 a USB disk, joins a Wi-Fi in the console, unplugs and reconnects the disk, cuts the power, boots
-again and resets the password by the card. An internal disk must stay unchanged throughout.
+again, resets the password by the card, moves the data to the system disk and runs a repair. An
+internal disk must stay unchanged throughout.
 
 The guest has no access to other hosts. The Raspberry Pi's boot firmware (see `machines.py`) and
 real Wi-Fi cards are not tested.
@@ -49,6 +50,7 @@ RESET_CODE: Final = "4815-1623"
 START_SECONDS_MAX: Final = 900
 """Everything is emulated, on a machine that may be busy."""
 NAME: Final = "garage-7"
+FORM: Final = "application/x-www-form-urlencoded"
 TOOLS: Final = {
     "mkfs.ext4": "e2fsprogs",
     "debugfs": "e2fsprogs",
@@ -107,7 +109,7 @@ class Box:
         # As on a hibernated system: even a read-only mount would replay the journal.
         environment.run(["debugfs", "-w", "-R", "feature needs_recovery", self.internal])
         self.monitor = directory / "monitor"
-        self.cookie = ""
+        self.cookie = self.password = ""
         environment.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
 
     def prepare(self) -> None:
@@ -220,14 +222,21 @@ class Box:
 
     def submit(self, page: str, fields: dict[str, str]) -> Reply:
         """Submit a page of the wizard."""
-        form = urllib.parse.urlencode(fields)
-        return self.post(f"/setup/{page}", "application/x-www-form-urlencoded", form, 303)
+        return self.post(f"/setup/{page}", FORM, urllib.parse.urlencode(fields), 303)
+
+    def run_job(self, kind: str, result: bytes, **fields: str) -> None:
+        """Start a job for which the node restarts, and wait until its page shows `result`."""
+        form = urllib.parse.urlencode({**fields, "password": self.password})
+        self.post(f"/maintenance/{kind}", FORM, form, 200)
+        self.until(f"the {kind} ends", lambda: result in self.get("/maintenance").body)
+        self.until_node()
 
     def ask(self, path: str, **fields: Any) -> Any:
         return json.loads(self.post(path, "application/json", json.dumps(fields), 200).body)
 
     def claim(self, code: str) -> None:
-        reply = self.submit("claim", {"code": code, "password": secrets.token_urlsafe(24)})
+        self.password = secrets.token_urlsafe(24)
+        reply = self.submit("claim", {"code": code, "password": self.password})
         self.cookie = reply.headers["set-cookie"].partition(";")[0]
 
     def until(self, what: str, is_reached: Callable[[], bool]) -> None:
@@ -347,6 +356,16 @@ def check_replugged_disk(box: Box) -> None:
     print("  the node returns with its re-plugged disk", flush=True)
 
 
+def check_offline_jobs(box: Box) -> None:
+    """The console moves the data from the USB disk to the system disk, and checks its metadata."""
+    place = found(rb'name="place" value="(/var/lib/[^"]+)"', box.get("/maintenance/move").body)
+    box.run_job("move", b"The old files were deleted", place=place)
+    left = box.run("find /srv/disk-* -type f")
+    require(left == "", f"files remain on the old disk: {left}")
+    box.run_job("repair", b"No damage was found")
+    print("  the console moves the data to another disk, and runs a repair", flush=True)
+
+
 def digest(path: Path) -> bytes:
     return hashlib.sha256(path.read_bytes()).digest()
 
@@ -375,6 +394,7 @@ def prove(image: Path, directory: Path) -> None:
                 box.claim(RESET_CODE)
                 print("  a file on the card resets the password", flush=True)
                 box.until_node()
+                check_offline_jobs(box)
             selftest.check_reads(box.ports.s3)
             box.run("timeout 60 sh -c 'while ls /boot/firmware/*setup.txt; do sleep 1; done'")
             print(f"  {box.run('uptime -p')}, {box.run('free -m | sed -n 2p')}", flush=True)
