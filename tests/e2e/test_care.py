@@ -153,6 +153,22 @@ def test_who_is_off_is_told_also_when_too_few_are_on(
     expect(page.get_by_role("link", name="Manage nodes")).to_be_visible()
 
 
+def test_a_layout_can_be_applied_when_too_few_are_on(watched, node, client):
+    page, seen = watched
+    seen.tolerated = ["503 (Service"]
+    few = {"code": "ServiceUnavailable", "message": "1 of the 2 required nodes responded"}
+    page.route("**/v2/GetClusterStatistics", lambda route: route.fulfill(status=503, json=few))
+    layout = client.ask("GET", "/v2/GetClusterLayout")
+    role = {"id": layout["roles"][0]["id"], "zone": "loft", "capacity": 10**10, "tags": []}
+    client.ask("POST", "/v2/UpdateClusterLayout", {"roles": [role]})
+    try:
+        page.goto(f"{node.url}/#/nodes")
+        name = f"Apply layout {layout['version'] + 1}"
+        expect(page.get_by_role("button", name=name)).to_be_visible()
+    finally:
+        client.ask("POST", "/v2/RevertClusterLayout")
+
+
 def test_a_dead_node_is_taken_off_the_list(page: Page, node: ConsoleNode, client: Client) -> None:
     """A dead node can be removed once it no longer has a role."""
     status = client.ask("GET", "/v2/GetClusterStatus")
@@ -161,9 +177,10 @@ def test_a_dead_node_is_taken_off_the_list(page: Page, node: ConsoleNode, client
     status["nodes"].append({**gone, "lastSeenSecsAgo": 90, "addr": None, "garageVersion": None})
     page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
     page.goto(f"{node.url}/#/nodes")
+    expect(page.get_by_role("heading", name="old-pi (abababab)", exact=True)).to_be_visible()
     page.get_by_role("button", name="Remove").click()
     with page.expect_response("**/v2/RemoveClusterNode") as answer:
-        page.get_by_role("dialog", name="Remove old-pi?").get_by_role(
+        page.get_by_role("dialog", name="Remove old-pi (abababab)?").get_by_role(
             "button", name="Remove"
         ).click()
     assert answer.value.ok and answer.value.request.post_data_json == {"id": dead}
@@ -197,7 +214,7 @@ def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):
     page.goto(f"{node.url}/#/nodes")
     moving = page.get_by_role("status").filter(has_text="Moving data to layout 2")
     expect(moving).to_contain_text(
-        "Offline: attic. The layout change is waiting for attic. Turn it back on."
+        "Offline: attic (abababab). The layout change is waiting for attic (abababab). Turn it back"
     )
     assert "attic" not in moving.inner_text().split("Still copying:")[1]
 

@@ -3,9 +3,14 @@ import { t } from "./texts.js";
 
 export const PARTITIONS = 256;
 
-/** Return a node's name: its first role tag without a colon, else its hostname, else its id. */
-export const nodeName = (node) =>
-  node.role?.tags.find((tag) => !tag.includes(":")) ?? node.hostname ?? node.id.slice(0, 8);
+/**
+ * Return a node's name: its first role tag without a colon, else its hostname, else its id. All flashed
+ * boxes have the same hostname, so a node that has left the layout and is offline also shows its id.
+ */
+export function nodeName({ role, hostname, id, isUp }) {
+  const name = role?.tags.find((tag) => !tag.includes(":")) ?? hostname;
+  return name && !role && isUp === false ? `${name} (${id.slice(0, 8)})` : name ?? id.slice(0, 8);
+}
 
 const UNDECOMPOSED = { "\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0127": "h" };
 const tidy = (zone) => zone.trim().replace(/\s+/g, " ");

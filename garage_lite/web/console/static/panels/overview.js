@@ -24,14 +24,14 @@ async function fetchOverview() {
   // better evidence than the reported health.
   if (!statistics) health.status = "unavailable";
   if (workers.length || [...current.troubles, ...events].some(({ detail }) => detail?.reason)) await loadServerTexts();
-  return { health, nodes: status.nodes, statistics, workers, current, events };
+  return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), statistics, workers, current, events };
 }
 
 /**
  * Return the statistics, or null without a quorum, so that the rest of the page still shows during
  * an outage.
  */
-async function fetchStatistics() {
+export async function fetchStatistics() {
   try {
     return await read("GetClusterStatistics");
   } catch (error) {

@@ -1,6 +1,6 @@
 // Staged layout changes: what they are, how much data would move and how long that would take, and
 // which failures the cluster survives before and after.
-import { change, read, useQuery } from "../../api.js";
+import { change, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
@@ -9,6 +9,7 @@ import { withToast } from "../../parts/toasts.js";
 import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
 import { html, useState } from "../../view.js";
+import { fetchStatistics } from "../overview.js";
 
 /**
  * Estimate the data that each node receives, as [{id, bytes}], from the stored bytes and the node's
@@ -22,8 +23,8 @@ export function incomingBytes(statistics, storedBytes) {
 export function Staged({ nodes, layout, pending, reload }) {
   const changes = JSON.stringify([layout.stagedRoleChanges, layout.stagedParameters]);
   const result = useQuery(async () => {
-    const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges", undefined, { details: true }), read("GetClusterStatistics")]);
-    return { preview, stored: statistics.totalObjectBytes ?? 0 };
+    const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges", undefined, { details: true }), fetchStatistics()]);
+    return { preview, stored: statistics && (statistics.totalObjectBytes ?? 0) };
   }, [changes]);
   const names = Object.fromEntries(nodes.map((node) => [node.id, nodeName(node)]));
   const offline = nodes.filter((node) => node.role?.capacity && !node.isUp).map(nodeName).join(", ");
@@ -53,7 +54,7 @@ function describeChange(role, layout) {
 function ChangePreview({ preview, stored, names, layout, pending, reload, drop }) {
   const [speed, setSpeed] = useState(50);
   const [confirming, setConfirming] = useState(false);
-  const moves = incomingBytes(preview.statistics, stored);
+  const moves = stored === null ? [] : incomingBytes(preview.statistics, stored); // unknown without a quorum
   const most = Math.max(0, ...moves.map((move) => move.bytes));
   const seconds = (most * 8) / (speed * 1e6);
   const title = t("staged.apply", { n: layout.version + 1 });
