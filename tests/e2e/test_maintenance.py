@@ -129,6 +129,8 @@ def test_damaged_metadata_is_repaired_from_the_failure_page(browser: Browser, bo
     with opened(browser) as (page, watched):
         watched.tolerated = ["400 (Bad Request)", "503 (Service Unavailable)"]
         page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
+        french = box.ask("/", {"Cookie": f"gl_s={cookie}; gl_lang=fr"})[1]
+        assert "le manifeste des métadonnées est endommagé" in french
         page.goto(box.url)
         look(page, "repair-offer")
         page.get_by_role("link", name="Repair the metadata").click()

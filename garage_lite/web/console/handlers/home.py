@@ -48,7 +48,7 @@ def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
             f'<p><a class="button" href="/maintenance/repair">{escape(t("job.repair"))}</a></p>'
         )
     body = (
-        f"{notice(machine.failure, 'bad')}"
+        f"{notice(ctx.message(machine.failure), 'bad')}"
         f'<form method="post" action="/setup/retry">{button(t("setup.retry"))}</form>'
         f"{repair}"
         f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(t('setup.gone_hint'))}</p>"

@@ -59,7 +59,7 @@ async def _password_problem(ctx: RequestContext, fields: Mapping[str, str]) -> s
     try:
         await require_password(ctx, fields.get("password", ""))
     except AdminError as error:
-        return error.message
+        return ctx.message(error.message)
     return ""
 
 
