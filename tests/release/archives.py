@@ -7,6 +7,7 @@ from pathlib import Path
 PINNED = Path(__file__).resolve().parent / "pinned"
 RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 """The commits that are pinned."""
+BACKUP_FOLDER = "released-backup"
 
 
 def pack(directory, names, target):

@@ -80,9 +80,9 @@ class Dataset:
         self.unfinished = []
         self._reads = {}
 
-    def call(self, method, path, body=b"", query=None, headers=None, api="s3"):
+    def call(self, method, path, body=b"", query=None, headers=None, api="s3", user="owner"):
         """Send a request that must succeed."""
-        call = {"api": api, "method": method, "path": path}
+        call = {"api": api, "method": method, "path": path, "user": user}
         call |= {"query": query or {}, "headers": headers or {}}
         reply = send(self.node, self.credentials, call, body)
         assert reply.status < 300, (call, reply)

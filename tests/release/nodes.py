@@ -23,19 +23,24 @@ import os, runpy, sys
 sys.path.insert(0, sys.argv.pop(1))
 import garage_lite
 print(f"process {os.getpid()} runs {garage_lite.__path__[0]}", file=sys.stderr, flush=True)
+exec(sys.argv.pop(1))
 runpy.run_module("garage_lite", run_name="__main__")
 """
 
 
-def program(tree):
-    """Return the command that runs the package in `tree`, whichever one is installed."""
-    return (sys.executable, "-c", _LAUNCHER, str(tree))
+def program(tree, preamble=""):
+    """Return the command that runs the package in `tree`, whichever one is installed.
+
+    `preamble` is Python code that runs first.
+    """
+    return (sys.executable, "-c", _LAUNCHER, str(tree), preamble)
 
 
 class TreeNode(ClusterNode):
     """A cluster node that runs the code in `tree` and also serves K2V and websites."""
 
     tree = ROOT
+    preamble = ""
     extra_settings = ""
     """Top-level lines to add to the configuration file."""
 
@@ -60,7 +65,7 @@ class TreeNode(ClusterNode):
         return Path(paths[-1]).parent
 
     def _command(self):
-        return [*program(self.tree), "-c", str(self.config)]
+        return [*program(self.tree, self.preamble), "-c", str(self.config)]
 
 
 class WizardNode(Appliance):
@@ -120,3 +125,19 @@ def post_form(node, path, **fields):
         "Origin": f"http://127.0.0.1:{node.admin_port}",
     }
     return request(node.admin_port, "POST", path, headers, urlencode(fields))
+
+
+def console_session(node, login):
+    """Return a function that calls the console's routes with the cookie of the reply `login`."""
+    headers = {
+        "Cookie": login.headers["set-cookie"].partition(";")[0],
+        "Origin": f"http://127.0.0.1:{node.admin_port}",
+        "X-Garage-Lite": "1",
+    }
+
+    def call(method, path, body=None):
+        reply = request(node.admin_port, method, path, headers, body and json.dumps(body))
+        assert reply.status == 200, reply
+        return json.loads(reply.body)
+
+    return call

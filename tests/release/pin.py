@@ -9,6 +9,8 @@ the tests pick up. Never edit or regenerate the files of a published release.
     single.tar.xz, cluster.tar.xz    the directories of a wizard-made node and of three nodes
     single.json, cluster.json        their test credentials, recovery kit and recorded answers
 
+single.tar.xz also holds a backup of its node.
+
 Nodes store their paths, addresses and host name. The script therefore runs in private mount,
 network and UTS namespaces (see unshare(1)), where none of these come from the real machine.
 """
@@ -24,9 +26,10 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.e2e.browser import PASSWORD
 from tests.release import interface
 from tests.release.answers import changed_answers
-from tests.release.archives import PINNED, pack
-from tests.release.dataset import AFTER_SNAPSHOT, Dataset
-from tests.release.nodes import ROOT, TreeNode, WizardNode, post_form
+from tests.release.archives import BACKUP_FOLDER, PINNED, pack
+from tests.release.dataset import AFTER_SNAPSHOT
+from tests.release.features import LONG_LINKS, FeatureDataset, remote_server
+from tests.release.nodes import ROOT, TreeNode, WizardNode, post_form, program
 
 SCRATCH = Path("/srv")
 HOST_NAME = "pinned"
@@ -45,9 +48,11 @@ def write_interface(target):
 
 def fill(node, metadata_dirs):
     """Write the data set, with rows in both SSTables and the WAL, and return its manifest."""
-    data = Dataset(node)
+    data = FeatureDataset(node)
     data.write_catalog()
+    data.write_feature_catalog()
     data.write_objects("sstable")
+    data.write_feature_objects("sstable")
     for number in range(40):
         data.write_filler(number)
         time.sleep(0.2)
@@ -60,7 +65,14 @@ def fill(node, metadata_dirs):
     data.write_site()
     data.write_objects("wal")
     data.change_objects("wal")
+    data.admin("RotateClusterKey")
+    data.write_feature_objects("wal")
+    data.write_links(PASSWORD)
+    with remote_server(node.directory.with_name(f"{node.directory.name}-remote")) as remote:
+        data.write_transfers(remote.node)
     kit = data.admin("CreateRecoveryKit")
+    saved = [key["id"] for key in data.ask("ListClusterKeys")["keys"]]
+    data.admin("MarkClusterKeysSaved", {"ids": saved})
     data.expect("/v2/ListRecoveryKits", api="admin")
     time.sleep(_SETTLE_SECONDS)  # for the last replica and the counters to catch up
     assert not data.admin("CreateMetadataSnapshot", node="*")["error"]
@@ -70,6 +82,7 @@ def fill(node, metadata_dirs):
         "credentials": data.credentials,
         "kit": {**kit, "node": node.cli("node", "id", "-q").strip().partition("@")[0]},
         "unfinished": data.unfinished,
+        "features": data.facts,
         "answers": data.record(),
     }
 
@@ -78,6 +91,7 @@ def write_single(target):
     directory = SCRATCH / "single"
     directory.mkdir()
     node = WizardNode(directory)
+    node.program = program(ROOT, LONG_LINKS)
     try:
         node.start()
         node.set_up(finish=True)
@@ -86,11 +100,12 @@ def write_single(target):
             config.write(f'\n[k2v_api]\napi_bind_addr = "127.0.0.1:{node.k2v_port}"\n')
         node.start()
         manifest = fill(node, [node.storage / "meta"])
+        node.cli("backup", "create", str(directory / BACKUP_FOLDER))
         node.stop()
     finally:
         node.kill()
     ports = {name: port for name, port in vars(node).items() if name.endswith("_port")}
-    pack(directory, ["state", "disk"], target / "single.tar.xz")
+    pack(directory, ["state", "disk", BACKUP_FOLDER], target / "single.tar.xz")
     write_manifest(target / "single.json", directory=str(directory), ports=ports, **manifest)
 
 
@@ -100,6 +115,7 @@ def write_cluster(target):
     nodes = [TreeNode(directory / f"node{number}") for number in range(3)]
     addresses = [(f"127.21.0.{number + 1}", RPC_PORT) for number in range(3)]
     for node, (host, port) in zip(nodes, addresses, strict=True):
+        node.preamble = LONG_LINKS
         node.extra_settings = "rpc_bind_outgoing = true\n"
         node.configure(bind=host, rpc=port, public=f"{host}:{port}")
     cluster, first = ProcessCluster(nodes), nodes[0]

@@ -21,6 +21,18 @@ def release(request):
     return request.param
 
 
+@contextlib.contextmanager
+def refusing(manifest):
+    """Hold the old addresses of peers and of the webhook, which nodes dial, so that they refuse."""
+    webhooks = [manifest["features"]["webhook"]] if "features" in manifest else []
+    with contextlib.ExitStack() as stack:
+        for address in manifest.get("addresses", []) + webhooks:
+            holder = stack.enter_context(socket.socket())
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            holder.bind(tuple(address))
+        yield
+
+
 @pytest.fixture
 def single(release, tmp_path):
     """The wizard's node, moved to a new directory and free ports, and its manifest."""
@@ -30,8 +42,9 @@ def single(release, tmp_path):
     for path in (node.config, node.config.with_name("setup.json")):
         text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda old: str(ports[old[0]]), path.read_text())
         path.write_text(text.replace(manifest["directory"], str(tmp_path)))
-    yield node, manifest
-    node.kill()
+    with refusing(manifest):
+        yield node, manifest
+        node.kill()
 
 
 @pytest.fixture
@@ -45,14 +58,9 @@ def three_nodes(release, tmp_path):
         node.extra_settings = f"bootstrap_peers = {peers}\n"
         node.configure()
     cluster = ProcessCluster(nodes)
-    with contextlib.ExitStack() as stack:
-        # The nodes also dial their peers' old addresses. Hold those, so that they refuse.
-        for address in manifest["addresses"]:
-            holder = stack.enter_context(socket.socket())
-            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            holder.bind(tuple(address))
-        stack.callback(cluster.stop)
+    with refusing(manifest):
         yield cluster, manifest
+        cluster.stop()
 
 
 def start(cluster):
