@@ -19,7 +19,7 @@ from tests.durability.test_full_power_cut import BUCKET, MIB, Work, check, delet
 from tests.durability.test_kill import begun, connect
 from tests.process import NodeProcess
 from tests.release.nodes import program
-from tests.release.test_rolling_upgrade import released_tree  # noqa: F401
+from tests.release.test_rolling_upgrade import extract_release
 from tests.stored_blocks import pack_bytes, pack_files, single_files
 
 DISK_MIB = 128
@@ -146,7 +146,8 @@ def test_power_cuts_while_space_is_reclaimed(tmp_path):
 
 
 @pytest.mark.timeout(600)
-def test_power_cuts_while_single_files_are_converted(tmp_path, released_tree):  # noqa: F811
+def test_power_cuts_while_single_files_are_converted(tmp_path):
+    released_tree = extract_release("1225d80", tmp_path)  # the release with data format 1
     with disk(tmp_path / "disk.img", tmp_path / "disk", 2 * DISK_MIB) as power:
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"

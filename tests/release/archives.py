@@ -10,6 +10,10 @@ RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 BACKUP_FOLDER = "released-backup"
 
 
+def version_of(release):
+    return (PINNED / release / "version.txt").read_text().strip()
+
+
 def pack(directory, names, target):
     """Archive the entries `names` of a directory, without their owners."""
 

@@ -3,9 +3,11 @@
     python -m tests.release.pin COMMIT
 
 Run this in a checkout whose `garage_lite/` is that of COMMIT. It writes `pinned/COMMIT/`, which
-the tests pick up. Never edit or regenerate the files of a published release.
+the tests pick up. Never edit or regenerate the files of a published release. Then raise
+`__version__`, because the updater refuses a version that is installed already.
 
-    *.txt                            the interface, one name per line (see interface.py)
+    version.txt                      the version that it reports
+    other *.txt                      the interface, one name per line (see interface.py)
     single.tar.xz, cluster.tar.xz    the directories of a wizard-made node and of three nodes
     single.json, cluster.json        their test credentials, recovery kit and recorded answers
 
@@ -22,6 +24,7 @@ import sys
 import time
 from pathlib import Path
 
+from garage_lite import __version__
 from tests.cluster.processes import ProcessCluster, is_settled
 from tests.e2e.browser import PASSWORD
 from tests.release import interface
@@ -151,6 +154,7 @@ def write_release(commit):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8g", "tmpfs", SCRATCH], check=True)
     target = PINNED / commit
     target.mkdir(parents=True)
+    (target / "version.txt").write_text(f"{__version__}\n")
     write_interface(target)
     write_single(target)
     write_cluster(target)

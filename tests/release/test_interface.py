@@ -2,8 +2,10 @@
 
 import pytest
 
+from garage_lite import __version__
+from garage_lite.updates.manifest import version_key
 from tests.release import interface
-from tests.release.archives import PINNED, RELEASES
+from tests.release.archives import PINNED, RELEASES, version_of
 
 pytestmark = pytest.mark.parametrize("release", RELEASES)
 
@@ -12,6 +14,11 @@ pytestmark = pytest.mark.parametrize("release", RELEASES)
 def node(tmp_path_factory):
     with interface.running_node(tmp_path_factory.mktemp("interface")) as running:
         yield running
+
+
+def test_the_version_is_above_that_of_the_release(release):
+    """The updater refuses an equal version, and takes a lower one for a downgrade."""
+    assert version_key(__version__) > version_key(version_of(release))
 
 
 def removed(release, name, current):

@@ -7,7 +7,6 @@ is healthy again. Every other request must succeed on its first attempt.
 import collections
 import contextlib
 import io
-import json
 import os
 import shutil
 import subprocess
@@ -26,7 +25,14 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.release.answers import completion_xml, parse_xml
 from tests.release.archives import RELEASES, extract
 from tests.release.dataset import MIB, noise
-from tests.release.nodes import ROOT, TreeNode, post_form, request, wait_until_healthy
+from tests.release.nodes import (
+    ROOT,
+    TreeNode,
+    console_session,
+    post_form,
+    request,
+    wait_until_healthy,
+)
 from tests.sigv4 import Client
 
 WORKERS = 3
@@ -205,9 +211,15 @@ class Load:
         self.written["spanning"] = b"".join(self._parts.values())
 
 
+def feature_level(node):
+    """Return the cluster's feature level. A release that reports none has level 0."""
+    return node.asked("GetClusterStatus?details=true").get("featureLevel", 0)
+
+
 def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
     nodes, load = cluster.nodes, Load(cluster)
     assert [node.running_tree() for node in nodes] == [released_tree] * 3
+    released_level = feature_level(nodes[0])
     load.route(nodes)
     with contextlib.ExitStack() as stack:
         for worker in load.workers:
@@ -228,7 +240,7 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
             assert [each.running_tree() for each in nodes] == expected
             status = node.asked("GetClusterStatus?details=true")
             levels = sorted((shown["featureLevel"] for shown in status["nodes"]), reverse=True)
-            assert [level == FEATURE_LEVEL for level in levels] == [t == ROOT for t in expected]
+            assert levels == [FEATURE_LEVEL] * upgraded + [released_level] * (3 - upgraded)
             assert status["featureLevel"] == levels[-1]
             load.exercise(nodes)
             load.upload_part(node)
@@ -278,22 +290,12 @@ def console_of(node):
     request(node.admin_port, "GET", "/setup")
     code = (node.directory / "meta" / "setup-code").read_text().strip()
     claimed = post_form(node, "/setup/claim", code=code, password="a long password")
-    headers = {
-        "Cookie": claimed.headers["set-cookie"].partition(";")[0],
-        "Origin": f"http://127.0.0.1:{node.admin_port}",
-        "X-Garage-Lite": "1",
-    }
-
-    def call(method, path, body=None):
-        reply = request(node.admin_port, method, path, headers, body and json.dumps(body))
-        assert reply.status == 200, reply
-        return json.loads(reply.body)
-
-    return call
+    return console_session(node, claimed)
 
 
-def test_share_links_wait_for_the_last_node_and_then_work_on_all(cluster):
+def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cluster):
     first, second, last = cluster.nodes
+    has_links = feature_level(last) >= 2
 
     def upgrade(*nodes):
         for node in nodes:
@@ -313,7 +315,13 @@ def test_share_links_wait_for_the_last_node_and_then_work_on_all(cluster):
     upgrade(first, second)
     console, hour = console_of(first), {"seconds": 3600}
     at = f"/api/objects/{console('GET', f'/v2/GetBucketInfo?globalAlias={BUCKET}')['id']}"
-    assert console("POST", f"{at}/links?key=letter", hour) is None
+    early = console("POST", f"{at}/links?key=letter", hour)
+    if has_links:
+        assert download(early["url"]) == [b"shared"] * 3
+        console("DELETE", f"/api/links/{early['id']}")
+        assert download(early["url"]) == [404] * 3
+    else:
+        assert early is None
     presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
     assert download(presigned) == [b"shared"] * 3
     upgrade(last)

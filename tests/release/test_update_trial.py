@@ -11,6 +11,7 @@ from contextlib import closing
 import pytest
 
 import release as signing
+from garage_lite import __version__
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.doctor import examine
@@ -27,27 +28,42 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.process import READY_SECONDS_MAX
+from tests.release.archives import RELEASES, version_of
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
 from tests.release.test_rolling_upgrade import extract_release
-from tests.updates.programs import HOLD, KEY, NEW, OLD, QUICK, make_program
+from tests.updates.programs import HOLD, KEY, QUICK, make_program
 from tests.updates.test_console import Box
 from tests.updates.test_rolling import Member
 
 pytestmark = pytest.mark.timeout(600)
-RELEASE = "1225d80"
-"""The release with data format 1."""
+FORMATS = {"1225d80": 1, "ee5fa55e": 2}
+"""The data format of each release."""
+LAUNCHERS = {
+    "1225d80": ("updates/launching.py", "_hear"),
+    "ee5fa55e": ("updates/launcher.py", "_read_status"),
+}
+"""The module that runs a trial in each release, and its method that waits for the new version."""
+from_format_1 = pytest.mark.parametrize("release", ["1225d80"], indirect=True, scope="module")
+from_format_2 = pytest.mark.parametrize("release", ["ee5fa55e"], indirect=True, scope="module")
+OLD, NEW = "0.1.0", __version__
 NAME = f"garage-lite-{NEW}-{own_architecture()}"
 
 
 @pytest.fixture(scope="module")
-def programs(tmp_path_factory):
+def release(request):
+    assert version_of(request.param) == OLD
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def programs(release, tmp_path_factory):
     """A folder with the released program, and with this tree signed as the next release."""
     folder = tmp_path_factory.mktemp("programs")
-    steady = "        if self._hear(STEADY_SECONDS)"
-    changes = [*QUICK["updates/launcher.py"], (steady, HOLD.format("_hear") + steady)]
-    tree = extract_release(RELEASE, folder)
-    make_program(folder / "old", OLD, {"updates/launching.py": changes}, tree=tree)
+    launcher, wait = LAUNCHERS[release]
+    steady = f"        if self.{wait}(STEADY_SECONDS)"
+    changes = [*QUICK["updates/launcher.py"], (steady, HOLD.format(wait) + steady)]
+    make_program(folder / "old", OLD, {launcher: changes}, tree=extract_release(release, folder))
     key = folder / "key"
     key.touch(0o600)
     key.write_text(bytes(KEY).hex())
@@ -124,7 +140,8 @@ def node(programs, tmp_path):
 def stage(node, programs):
     """Stop the node and install the update, so that the next start is a trial."""
     node.stop()
-    said = node.update("--no-way-back", str(programs / f"{NAME}.update"))
+    confirmation = ["--no-way-back"] if node.formats()[0] < FORMAT else []
+    said = node.update(*confirmation, str(programs / f"{NAME}.update"))
     assert said.status == 0 and "Its next start tries" in said.text, said
 
 
@@ -151,7 +168,8 @@ def refusal(node, programs):
     return done.stderr
 
 
-def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs):
+@pytest.mark.parametrize("release", RELEASES, indirect=True, scope="module")
+def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs, release):
     node.hold_file.touch()
     stage(node, programs)
     for name, interrupt in (("signal", node.stop), ("power cut", node.kill)):
@@ -162,17 +180,19 @@ def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs)
     node.start()
     assert node.running_version() == NEW
     node.write("crash")
+    node.cli("meta", "compact")
     node.cli("meta", "snapshot")
     os.kill(family(node.process.pid)[-1], signal.SIGKILL)
     node.until(lambda: node.record().stage is UpdateStage.FAILED)
     assert node.running_version() == node.version() == OLD
-    assert node.formats() == (1, 1)
+    assert node.formats() == (FORMATS[release],) * 2
     node.check()
     node.write("afterwards")
     node.stop()
     node.cli("doctor", "--blocks")
 
 
+@from_format_1
 def test_the_format_waits_for_the_promotion_by_another_user(node, programs):
     stage(node, programs)
     (node.directory / "garage-lite.update").write_bytes(encode(UpdateRecord(NEW, by_command=True)))
@@ -187,6 +207,7 @@ def test_the_format_waits_for_the_promotion_by_another_user(node, programs):
     node.stop()
 
 
+@from_format_1
 def test_the_console_updates_despite_a_reload_and_then_the_release_refuses(node, programs):
     node.claim()
     node.cli("meta", "snapshot")
@@ -225,6 +246,34 @@ def test_the_console_updates_despite_a_reload_and_then_the_release_refuses(node,
     assert contents(data) == before[1]
 
 
+@from_format_2
+def test_the_console_updates_and_the_release_still_reads_everything(node, programs):
+    node.claim()
+    console = Client(node)
+    taken = console.call("PUT", "/api/update", (programs / f"{NAME}.update").read_bytes())
+    assert taken.status == 200, taken
+    start = json.dumps({"version": NEW, "password": PASSWORD}).encode()
+    assert console.call("POST", "/api/update", start).status == 200
+    node.until(lambda: node.running_version() == node.version() == NEW)
+    node.write("final")
+    node.cli("meta", "compact")
+    node.stop()
+    node.install(programs / "old")
+    node.start()
+    assert node.running_version() == OLD
+    node.check()
+    node.write("downgraded")
+    node.cli("meta", "compact")
+    node.stop()
+    node.cli("doctor", "--blocks")
+    node.install(programs / NAME)
+    node.start()
+    node.check()
+    node.cli("troubles")
+    node.stop()
+
+
+@pytest.mark.parametrize("release", RELEASES, indirect=True, scope="module")
 def test_a_program_that_is_replaced_by_hand_upgrades_before_it_serves(node, programs):
     node.stop()
     node.install(programs / NAME)
@@ -234,6 +283,7 @@ def test_a_program_that_is_replaced_by_hand_upgrades_before_it_serves(node, prog
     node.stop()
 
 
+@from_format_1
 def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(programs, tmp_path):
     """Outside the consistent mode, feature level 2 changes how multipart uploads are stored."""
     folders = [tmp_path / f"node{number}" for number in range(3)]

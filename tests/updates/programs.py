@@ -12,6 +12,7 @@ import contextlib
 import hashlib
 import http.client
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -25,6 +26,7 @@ from urllib.request import urlopen
 
 from nacl.signing import SigningKey
 
+from garage_lite import __version__
 from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
 from garage_lite.updates.manifest import PACKAGE, PROGRAM, Artifact, ReleaseManifest, signed_header
 from garage_lite.updates.program import own_architecture
@@ -33,9 +35,9 @@ from tests.process import READY_SECONDS_MAX, NodeProcess
 
 ROOT = Path(__file__).parent.parent.parent
 KEY = SigningKey(b"k" * 32)
-OLD, NEW = "0.1.0", "0.2.0"
 BUILT = os.environ.get("TESTED_UPDATE", "")
 """Two real builds to use instead of the stand-ins, given as "<program>:<update to NEW>"."""
+OLD, NEW = (__version__, "99.0.0") if BUILT else ("0.1.0", "0.2.0")
 
 SCRIPT = """#!{python}
 import os, signal, sys
@@ -95,8 +97,9 @@ def make_program(
     # Files named *.pyc.* are temporary files of other processes that are writing bytecode.
     compileall.compile_dir(tree / "garage_lite", quiet=2)
     shutil.copytree(tree / "garage_lite", package, ignore=shutil.ignore_patterns("*.pyc.*"))
+    (line,) = re.findall(r"(?m)^__version__ = .*$", (package / "__init__.py").read_text())
     own = {
-        "__init__.py": [('__version__ = "0.1.0"', f'__version__ = "{version}"')],
+        "__init__.py": [(line, f'__version__ = "{version}"')],
         "updates/key.py": [('Final = ""', f'Final = "{bytes(KEY.verify_key).hex()}"')],
     }
     for name, pairs in [*own.items(), *changes.items()]:
