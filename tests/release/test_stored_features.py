@@ -154,13 +154,14 @@ def test_the_mirror_and_the_import_continue(single, tmp_path):
             assert remote.call("GET", f"/copy/box/{name}").body == content
         assert b"surplus" not in remote.call("GET", "/copy").body
 
-        # The import still recognizes its own copies, and replaces one that has changed there.
+        # With its new port the server is another source, which may not replace the copies.
         remote.call("PUT", "/imported/small", b"changed there")
         again = client.admin("StartImport", {"url": url, **REMOTE_KEY, "buckets": ["imported"]})
         client.until(lambda: client.ask("GetImport", id=again["id"])["state"] != "running")
-        assert client.ask("GetImport", id=again["id"])["complete"]
-    assert client.call("GET", "/imported/small").body == b"changed there"
-    assert client.call("GET", "/imported/block").body == IMPORTED["block"]
+        counts = client.ask("GetImport", id=again["id"])["counts"]
+        assert (counts["unchanged"], counts["conflicts"]) == (1, 1)
+    for name, content in IMPORTED.items():
+        assert client.call("GET", f"/imported/{name}").body == content
 
 
 def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
