@@ -17,7 +17,7 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
-from garage_lite.core.workers.bucket_restore import BucketRestores, RestoreServices
+from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.node import Node
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
@@ -53,12 +53,17 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         metadata_space=metadata_space,
         metadata_volume=lambda: files.volume(config.metadata_dir),
         background=node.background,
-        restores=BucketRestores(
-            RestoreServices(
-                node.directory, node.listing, node.objects, node.copies, node.platform.clock
+        bucket_jobs=BucketJobs(
+            JobServices(
+                node.directory,
+                node.listing,
+                node.objects,
+                node.copies,
+                node.uploads,
+                node.platform.clock,
+                node.platform.entropy,
             ),
             node.background.runner,
-            node.platform.entropy,
         ),
         cluster=node.cluster,
         access=_access(node),

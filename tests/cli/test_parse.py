@@ -23,7 +23,7 @@ bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption
 bucket versioning/empty
 bucket policy/public/block-public-access/object-acls
-bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status
+bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status/purge-writes
 bucket object-lock/vault/grant-prefix/remove-preset
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env
 admin-token list/info/create/rename/set/delete/delete-expired

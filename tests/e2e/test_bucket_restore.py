@@ -1,4 +1,4 @@
-"""Tests the console's card that restores a bucket to an earlier time."""
+"""Tests the console's cards that restore a bucket to an earlier time and purge later writes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import closing
 import boto3
 from playwright.sync_api import expect
 
-from tests.e2e.browser import check_accessible, picture
+from tests.e2e.browser import PASSWORD, check_accessible, picture
 from tests.e2e.client import Client
 from tests.process import REGION
 
@@ -42,3 +42,37 @@ def test_a_preview_and_a_restore(page, node):
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"draft"
         page.reload()
         expect(page.get_by_text("Marked as deleted: 1")).to_be_visible()
+
+
+def test_a_purge_removes_the_writes_of_the_chosen_key(page, node):
+    def client(key):
+        secrets = {"aws_access_key_id": key.access_key, "aws_secret_access_key": key.secret_key}
+        return closing(boto3.client("s3", REGION, endpoint_url=node.endpoint, **secrets))
+
+    laptop, stolen = node.create_key("laptop"), node.create_key("stolen")
+    with client(laptop) as s3, client(stolen) as thief:
+        s3.create_bucket(Bucket="archive")
+        s3.put_bucket_versioning(Bucket="archive", VersioningConfiguration={"Status": "Enabled"})
+        node.cli("bucket", "allow", "archive", "--write", "--key", stolen.access_key)
+        then = int(time.time()) - 5
+        s3.put_object(Bucket="archive", Key="thesis", Body=b"draft")
+        thief.put_object(Bucket="archive", Key="thesis", Body=b"ransom")
+        thief.put_object(Bucket="archive", Key="<b>note</b>", Body=b"pay")
+        bucket = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias="archive")["id"]
+
+        page.goto(f"{node.url}/#/buckets/{bucket}/settings")
+        page.get_by_label("Written after").fill(page.evaluate(_LOCAL_TIME, then * 1000))
+        page.get_by_role("button", name="Show these writes").click()
+        expect(page.get_by_text("Versions: 3 (")).to_be_visible()
+        page.get_by_label("Written by").select_option(stolen.access_key)
+        expect(page.get_by_text("Versions: 2 (")).to_be_visible()
+        expect(page.get_by_text("This key can still write")).to_be_visible()
+        expect(page.get_by_text("<b>note</b>")).to_be_visible()
+        picture(page, "bucket-purge")
+        check_accessible(page)
+        page.get_by_role("button", name="Remove these writes").click()
+        page.get_by_role("dialog").get_by_label("password").fill(PASSWORD)
+        page.get_by_role("button", name="Remove permanently").click()
+        expect(page.get_by_text("These writes were removed.")).to_be_visible()
+        assert s3.get_object(Bucket="archive", Key="thesis")["Body"].read() == b"draft"
+        assert len(s3.list_object_versions(Bucket="archive")["Versions"]) == 1

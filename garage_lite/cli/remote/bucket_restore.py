@@ -1,10 +1,11 @@
-"""`bucket restore` and `bucket restore-status`, which follow a job that runs on the node."""
+"""`bucket restore`, `restore-status` and `purge-writes`, which follow a job on the node."""
 
 from __future__ import annotations
 
 import asyncio
 import shlex
 import sys
+from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -24,11 +25,7 @@ Job = dict[str, Any]
 
 async def restore(context: Context, api: Api) -> None:
     values = context.values
-    now = datetime.fromtimestamp(SystemClock().now_us() / 1e6, UTC)
-    try:
-        to = parse_time(values["to"], now).isoformat(timespec="milliseconds")
-    except ValueError as error:
-        raise CommandFailed(f"--to: {error}") from error
+    to = _time("--to", values["to"])
     bucket = await api.call("GetBucketInfo", {"search": values["bucket"]})
     request = {"bucketId": bucket["id"], "to": to, "prefix": values["prefix"]}
     try:
@@ -36,7 +33,7 @@ async def restore(context: Context, api: Api) -> None:
     except CommandFailed as error:
         raise CommandFailed(f"cannot restore to {format_time(to)}: {error}") from error
     job = await _follow(api, values["bucket"], job)
-    _check_outcome(job)
+    _check_outcome(job, "object", "restored")
     if not (job["restored"]["objects"] or job["deleted"]["objects"]):
         print("\nThere is nothing to change.")
     elif job["preview"]:
@@ -64,7 +61,7 @@ async def status(context: Context, api: Api) -> None:
     restores = [job for job in jobs if not job["preview"]]
     if not restores:
         raise CommandFailed("This node has no report of a restore of this bucket.")
-    _check_outcome(await _follow(api, name, restores[0]))
+    _check_outcome(await _follow(api, name, restores[0]), "object", "restored")
 
 
 async def _follow(api: Api, name: str, job: Job) -> Job:
@@ -73,33 +70,131 @@ async def _follow(api: Api, name: str, job: Job) -> Job:
     rows: list[Row] = [("Bucket:", name)]
     rows += [("Prefix:", job["prefix"])] if job["prefix"] else []
     print_table([*rows, ("State at:", f"{format_time(job['to'])} ({format_time_utc(job['to'])})")])
+
+    def progress(job: Job) -> str:
+        changes = job["restored"]["objects"] + job["deleted"]["objects"]
+        return (
+            f"{format_count(job['examined'], 'key')} examined, "
+            f"{format_count(changes, 'change')}, {job['failed']} failed"
+        )
+
+    try:
+        job = await _wait(api, "ListBucketRestores", job, progress)
+    except asyncio.CancelledError:
+        command = printable(shlex.join(["garage-lite", "bucket", "restore-status", name]))
+        print(f"\nThe node continues. To stop it, run: {command} --cancel", file=sys.stderr)
+        raise
+    _print_report(job)
+    return job
+
+
+async def purge_writes(context: Context, api: Api) -> None:
+    values = context.values
+    name, key = values["bucket"], (values["key"] or "").strip() or None
+    if values["all_keys"] == bool(key) and (key or values["yes"]):
+        raise CommandFailed(
+            "Give either --key with the id of the stolen key, or --all-keys. A preview without"
+            " them lists the keys that have written."
+        )
+    request = {"accessKeyId": key, "allKeys": values["all_keys"]}
+    request["after"] = _time("--after", values["after"])
+    request["before"] = None if values["before"] is None else _time("--before", values["before"])
+    request["bucketId"] = (await api.call("GetBucketInfo", {"search": name}))["id"]
+    operation = "PurgeBucketWrites" if values["yes"] else "PreviewBucketPurge"
+    job = await api.call(operation, request, named=False)
+    print(f"==== {'PREVIEW' if job['preview'] else 'PURGE'} ====")
+    rows: list[Row] = [("Bucket:", name), ("Written by:", key or "any key, or the console")]
+    for title, time in (("After:", job["after"]), ("Before:", job["before"])):
+        rows += [(title, f"{format_time(time)} ({format_time_utc(time)})")] if time else []
+    print_table(rows)
+    try:
+        job = await _wait(
+            api,
+            "ListBucketPurges",
+            job,
+            lambda job: f"{format_count(job['examined'], 'version')} examined",
+        )
+    except asyncio.CancelledError:
+        await api.call("CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]})
+        print("\nThe job was stopped. Run the command again to finish it.", file=sys.stderr)
+        raise
+    _print_purge(job)
+    _advise_after_purge(name, job, is_chosen=bool(key or values["all_keys"]))
+    _check_outcome(job, "version", "removed")
+
+
+def _print_purge(job: Job) -> None:
+    verb = "to remove" if job["preview"] else "removed"
+    tallies = [
+        (f"Versions {verb}", job["versions"]),
+        (f"Delete markers {verb}", job["deleteMarkers"]),
+        (f"Unfinished uploads {verb}", job["uploads"]),
+    ]
+    _print_tallies(job, tallies, [], "Cannot be removed")
+    if job["writers"]:
+        print("\n==== ALL WRITES IN THAT PERIOD ====")
+        rows: list[Row] = [("Key", "Name", "Writes", "Size")]
+        for each in job["writers"]:
+            name = "(deleted)" if each["name"] is None else each["name"]
+            key = (each["accessKeyId"], name) if each["accessKeyId"] else ("(not recorded)", "")
+            rows.append((*key, str(each["writes"]), format_size(each["bytes"])))
+        print_table(rows)
+
+
+def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
+    def command(*words: str) -> str:
+        return printable(shlex.join(["garage-lite", *words]))
+
+    key, writers = job["accessKeyId"], {each["accessKeyId"]: each for each in job["writers"]}
+    if key in writers and writers[key]["name"] is not None:
+        print(f"\nThe key can still write. Delete it:\n  {command('key', 'delete', '--yes', key)}")
+    if key and None in writers:
+        print(
+            "\nSome writes have no recorded key, and stay. They come from the console, the node"
+            " itself, an anonymous request or an older release. --all-keys includes them."
+        )
+    if job["failed"]:
+        restore = command("bucket", "restore", name, "--to", job["after"])
+        print(f"\nTo make the earlier versions current beside the locked ones, run:\n  {restore}")
+    if job["state"] != "finished":
+        return
+    if not any(job[kind]["objects"] for kind in ("versions", "deleteMarkers", "uploads")):
+        print("\nThere is nothing that can be removed.")
+    elif job["preview"]:
+        words = ["bucket", "purge-writes", name, "--after", job["after"]]
+        before = job["before"] or (None if key else job["startedAt"])
+        words += ["--before", before] if before else []
+        words += ["--key", key or "KEY_ID"] if key or not is_chosen else ["--all-keys"]
+        print(f"\nNothing was changed. To remove for good, run:\n  {command(*words, '--yes')}")
+
+
+def _time(option: str, text: str) -> str:
+    now = datetime.fromtimestamp(SystemClock().now_us() / 1e6, UTC)
+    try:
+        return parse_time(text, now).isoformat(timespec="milliseconds")
+    except ValueError as error:
+        raise CommandFailed(f"{option}: {error}") from error
+
+
+async def _wait(api: Api, listing: str, job: Job, progress: Callable[[Job], str]) -> Job:
+    """Show a job's warnings, and its progress until it ends. Return its final state."""
     for warning in job["warnings"]:
         print_warning(warning["message"])
     sys.stdout.flush()
     line, pause = ProgressLine(), 0.02
     try:
         while job["state"] == "running":
-            changes = job["restored"]["objects"] + job["deleted"]["objects"]
-            line.show(
-                f"{format_count(job['examined'], 'key')} examined, "
-                f"{format_count(changes, 'change')}, {job['failed']} failed"
-            )
+            line.show(progress(job))
             await asyncio.sleep(pause)
             pause = min(2 * pause, _POLL_SECONDS_MAX)
-            job = await _refresh(api, job)
-    except asyncio.CancelledError:
-        line.clear()
-        command = printable(shlex.join(["garage-lite", "bucket", "restore-status", name]))
-        print(f"\nThe node continues. To stop it, run: {command} --cancel", file=sys.stderr)
-        raise
+            job = await _refresh(api, listing, job)
     finally:
         line.clear()
-    _print_report(job)
     return job
 
 
-async def _refresh(api: Api, job: Job) -> Job:
-    jobs: list[Job] = await api.call("ListBucketRestores", {"bucketId": job["bucketId"]})
+async def _refresh(api: Api, listing: str, job: Job) -> Job:
+    jobs: list[Job] = await api.call(listing, {"bucketId": job["bucketId"]})
     for found in jobs:
         if found["id"] == job["id"]:
             return found
@@ -111,18 +206,20 @@ def _print_report(job: Job) -> None:
     if job["preview"]:
         titles = ("To restore", "To mark as deleted", "Cannot be restored")
     tallies = list(zip(titles, (job["restored"], job["deleted"]), strict=False))
+    _print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], titles[2])
+
+
+def _print_tallies(job: Job, tallies: list[tuple[str, Any]], more: list[Row], failed: str) -> None:
     rows: list[Row] = [
         (f"{title}:", f"{tally['objects']} ({format_size(tally['bytes'])})")
         for title, tally in tallies
     ]
     print()
-    print_table(
-        [*rows, ("Unchanged:", str(job["unchanged"])), (f"{titles[2]}:", str(job["failed"]))]
-    )
+    print_table([*rows, *more, (f"{failed}:", str(job["failed"]))])
     for title, tally in tallies:
         _print_keys(title, tally["examples"], tally["objects"])
     failures = [f"{each['key']}: {each['reason']}" for each in job["failures"]]
-    _print_keys(titles[2], failures, job["failed"])
+    _print_keys(failed, failures, job["failed"])
 
 
 def _print_keys(title: str, lines: list[str], total: int) -> None:
@@ -133,10 +230,10 @@ def _print_keys(title: str, lines: list[str], total: int) -> None:
         print(f"... and {total - len(lines)} more")
 
 
-def _check_outcome(job: Job) -> None:
+def _check_outcome(job: Job, noun: str, verb: str) -> None:
     """Raise CommandFailed if the job did not do all that it was asked to."""
     if job["state"] != "finished":
         reason = job["error"] or "It was canceled."
         raise CommandFailed(f"The job stopped before it had examined every key. {reason}")
     if job["failed"] and not job["preview"]:
-        raise CommandFailed(f"{format_count(job['failed'], 'object')} could not be restored.")
+        raise CommandFailed(f"{format_count(job['failed'], noun)} could not be {verb}.")

@@ -46,6 +46,8 @@ REDIRECT_LOCATION_HEADER: Final = "x-amz-website-redirect-location"
 STORAGE_CLASS_HEADER: Final = "x-amz-storage-class"
 """The stored header that holds the storage class, unless that is STANDARD. The class is only a
 label, since all objects are stored alike. An older node returns it like any stored header."""
+_WRITER: Final = "writer"
+"""The attribute that holds the id of the access key that wrote a version."""
 STANDARD: Final = "STANDARD"
 STORAGE_CLASSES: Final = (
     STANDARD,
@@ -356,6 +358,16 @@ def is_without_blocks(data: bytes) -> bool:
     much.
     """
     return data[_KIND_AT : _KIND_AT + 1] in _WITHOUT_BLOCKS
+
+
+def with_writer(attributes: LwwMap[Any], writer: str | None) -> LwwMap[Any]:
+    """Return the attributes of a new version with the id of the access key that writes it."""
+    return attributes if writer is None else attributes.set(_WRITER, writer, 0)
+
+
+def writer_of(attributes: LwwMap[Any]) -> str | None:
+    """Return the id of the access key that wrote a version, if that was recorded."""
+    return attributes.get(_WRITER)
 
 
 def storage_class_of(headers: Iterable[Sequence[str]]) -> str:

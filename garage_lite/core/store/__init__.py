@@ -10,6 +10,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     share_links     tokens with which anyone can download one object
     notifications   this node's durable queues of event notifications
     copy            CopyObject and UploadPartCopy
+    purge_plan      which writes a purge removes
     restore_plan    what a restore to an earlier time does to each key
     catalog/        cache and transactions for the tables that every node stores
     objects/        put, read and delete object versions

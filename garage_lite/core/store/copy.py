@@ -32,6 +32,7 @@ from garage_lite.core.model.objects import (
     ObjectMeta,
     ObjectVersion,
     VersionKind,
+    with_writer,
 )
 from garage_lite.core.model.rowkeys import (
     inline_row,
@@ -109,6 +110,8 @@ class CopyRequest:
     """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
     any_size: bool = False
     """Lifts S3's limit on the size of the source."""
+    writer: str | None = None
+    """See `with_writer`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,7 +372,8 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
 
 def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
     tags = from_attributes(source.attributes) if request.tags is None else request.tags
-    return with_acl(with_initial_lock(initial_attributes(tags), request.lock), request.acl)
+    attributes = with_writer(initial_attributes(tags), request.writer)
+    return with_acl(with_initial_lock(attributes, request.lock), request.acl)
 
 
 async def _blocks_of(

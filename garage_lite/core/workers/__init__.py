@@ -6,6 +6,8 @@
     lifecycle_scan   expiration of one bucket's versions and uploads
     notifications    delivery of queued event notifications
     snapshots        periodic metadata snapshots
+    bucket_jobs      the state and limits that a restore and a purge share
+    bucket_purge     removes what an access key wrote after a given time
     bucket_restore   restores a bucket to an earlier time
     format_upgrade   moves the store to the current data format once an update is final
     loop_lag         event loop lag measurement

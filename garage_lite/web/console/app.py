@@ -110,6 +110,7 @@ _PASSWORD_PROTECTED: Final = (
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
     "/v2/PurgeBlocks",
+    "/v2/PurgeBucketWrites",
     "/v2/GiveUpClusterKey",
     "/v2/SetBackupSchedule",
     "/v2/CreateAdminToken",

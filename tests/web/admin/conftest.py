@@ -34,7 +34,7 @@ from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.password_hash import PasswordHasher
-from garage_lite.core.workers.bucket_restore import BucketRestores, RestoreServices
+from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.registry import Workers
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
@@ -127,7 +127,9 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     objects = Objects(storage)
     copies = Copies(storage, objects, Uploads(storage))
-    restoring = RestoreServices(directory, Listing(tables), objects, copies, disk.clock)
+    for_jobs = JobServices(
+        directory, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
+    )
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
@@ -141,7 +143,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         background=background,
-        restores=BucketRestores(restoring, background.runner, entropy),
+        bucket_jobs=BucketJobs(for_jobs, background.runner),
         cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
             AdminTokens(tables, directory, PasswordHasher(storage.budget), disk.clock, entropy),

@@ -16,7 +16,7 @@ from garage_lite.core.store import copy
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.core.workers import bucket_restore
+from garage_lite.core.workers import bucket_jobs, bucket_restore
 from garage_lite.web.admin.protocol.fields import format_date
 from tests.core.store.test_copy import KEY as CUSTOMER_KEY
 from tests.web.admin.handlers.test_objects import Content
@@ -226,10 +226,10 @@ async def test_a_running_restore_is_shared_and_can_be_stopped(bucket, lone, monk
 
 async def test_previews_do_not_displace_the_report_of_a_restore(bucket):
     job = await bucket.restore(bucket.moment())
-    for _ in range(bucket_restore.JOBS_MAX + 1):
+    for _ in range(bucket_jobs.JOBS_MAX + 1):
         await bucket.restore(bucket.moment(), confirm=False)
     kept = await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
-    assert len(kept) == bucket_restore.JOBS_MAX and kept[-1] == job
+    assert len(kept) == bucket_jobs.JOBS_MAX and kept[-1] == job
 
 
 async def test_a_restored_version_keeps_its_acl(bucket):

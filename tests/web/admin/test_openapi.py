@@ -182,6 +182,9 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"CancelImport"}
     # see test_bucket_restore.py
     without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
+    # see test_bucket_purge.py
+    without_door |= {"PreviewBucketPurge", "PurgeBucketWrites"}
+    without_door |= {"ListBucketPurges", "CancelBucketPurge"}
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}
 
 

@@ -15,10 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgpack
 
+from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.model.objects import (
     STANDARD,
@@ -64,6 +65,7 @@ class VersionEntry(NamedTuple):
     parts: int
     mtime_ms: int
     storage_class: str = STANDARD
+    attributes: LwwMap[Any] = LwwMap()
 
 
 class ListMarker(NamedTuple):
@@ -270,6 +272,7 @@ class VersionPageBuilder:
             version.parts,
             version.mtime_ms,
             storage_class_of(version.meta.headers),
+            version.attributes,
         )
         self.page.entries.append(entry)
         self._last = VersionListMarker(self._name, version.timestamp.text)

@@ -52,6 +52,7 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     Supersedes,
     VersionKind,
+    with_writer,
 )
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
@@ -109,6 +110,8 @@ class CompleteRequest:
     guard: WriteCondition | None = None
     origin: Origin | None = None
     """If given, its ETag must count the parts correctly."""
+    writer: str | None = None
+    """See `with_writer`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -375,7 +378,7 @@ def _version(
     return planned.version._replace(
         mtime_ms=storage.now_ms() if request.origin is None else request.origin.mtime_ms,
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),
-        attributes=upload.attributes,
+        attributes=with_writer(upload.attributes, request.writer),
     )
 
 

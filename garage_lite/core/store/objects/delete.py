@@ -25,6 +25,7 @@ from garage_lite.core.cluster.table.version_changes import (
     Versions,
     removal_of,
 )
+from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import (
     CallerError,
     ObjectLocked,
@@ -34,7 +35,13 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
+from garage_lite.core.model.objects import (
+    ObjectVersion,
+    Supersedes,
+    VersionKind,
+    live_versions,
+    with_writer,
+)
 from garage_lite.core.model.rowkeys import (
     TIMESTAMP_BYTES,
     VersionTimestamp,
@@ -79,6 +86,8 @@ class DeleteKey(NamedTuple):
     condition: WriteCondition | None = None
     bypass: bool = False
     """Whether a retention in governance mode is ignored."""
+    writer: str | None = None
+    """The access key to record in a new delete marker."""
 
 
 class DeleteResult(NamedTuple):
@@ -188,7 +197,7 @@ class _Deletion:
         return VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
 
     def _marker(
-        self, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
+        self, wanted: DeleteKey, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
     ) -> ObjectVersion:
         return ObjectVersion(
             timestamp=stamp,
@@ -197,6 +206,7 @@ class _Deletion:
             null=self._versioning is not Versioning.ENABLED,
             supersedes=SUPERSEDES_BY_VERSIONING[self._versioning],
             replaces=replaces,
+            attributes=with_writer(LwwMap(), wanted.writer),
         )
 
     def _result_for_marker(self, marker: ObjectVersion) -> DeleteResult:
@@ -211,7 +221,7 @@ class _Deletion:
         Conditional deletes, and those that a lock may forbid, are decided key by key.
         """
         results: Results = [_EMPTY_RESULT] * len(keys)
-        current: list[tuple[int, bytes]] = []
+        current: list[tuple[int, DeleteKey]] = []
         named: list[tuple[int, DeleteKey]] = []
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
@@ -221,7 +231,7 @@ class _Deletion:
             elif wanted.version_id is not None:
                 named.append((index, wanted))
             else:
-                current.append((index, wanted.key))
+                current.append((index, wanted))
         # Removals start first, so that "null" does not name a marker of this same batch.
         steps: list[Awaitable[None]] = [self._remove(named, results)] if named else []
         if current:
@@ -232,7 +242,7 @@ class _Deletion:
 
     async def _write_markers(
         self,
-        keys: list[tuple[int, bytes]],
+        keys: list[tuple[int, DeleteKey]],
         results: Results,
         sent: Mapping[int, VersionTimestamp] = _NO_STAMPS,
     ) -> None:
@@ -243,18 +253,19 @@ class _Deletion:
         """
         changes = []
         markers = []
-        prefixes = {index: object_prefix(self._bucket.id, key) for index, key in keys}
+        prefixes = {index: object_prefix(self._bucket.id, one.key) for index, one in keys}
         newest = await self._tables.newest_clocks([prefixes[i] for i in prefixes if i not in sent])
-        for index, prefix in prefixes.items():
+        for index, wanted in keys:
+            prefix = prefixes[index]
             known = self._tables.peek_versions(prefix)
             if known is not None and self._has_nothing_to_hide(live_versions(known)):
                 results[index] = _EMPTY_RESULT
                 continue
             if index in sent:
-                marker = self._marker(rewritten_timestamp(sent[index]), sent[index])
+                marker = self._marker(wanted, rewritten_timestamp(sent[index]), sent[index])
             else:
                 above = known[0].timestamp.clock if known else newest.get(prefix, 0)
-                marker = self._marker(self._tables.version_timestamp(above, self._new_id()))
+                marker = self._marker(wanted, self._tables.version_timestamp(above, self._new_id()))
             markers.append((index, marker))
             changes.append(Update(object_row(prefix, marker.timestamp), marker.encode()))
             results[index] = self._result_for_marker(marker)
@@ -274,7 +285,10 @@ class _Deletion:
             await self._rewrite_markers(keys, results, maybe_stored)
 
     async def _rewrite_markers(
-        self, keys: list[tuple[int, bytes]], results: Results, sent: Mapping[int, VersionTimestamp]
+        self,
+        keys: list[tuple[int, DeleteKey]],
+        results: Results,
+        sent: Mapping[int, VersionTimestamp],
     ) -> None:
         """Write the markers again under the bucket's current versioning state.
 
@@ -282,8 +296,8 @@ class _Deletion:
         """
         now = await self._with_current_versioning()
 
-        async def stands(index: int, key: bytes) -> bool:
-            prefix = object_prefix(self._bucket.id, key)
+        async def stands(index: int, wanted: DeleteKey) -> bool:
+            prefix = object_prefix(self._bucket.id, wanted.key)
             async with self._lookups:
                 return index in sent and await was_stored(
                     self._tables, now._bucket, prefix, sent[index]
@@ -314,7 +328,7 @@ class _Deletion:
             if self._has_nothing_to_hide(alive):
                 raise _NothingThere
 
-        function = AddVersion(self._marker(placeholder_timestamp(self._new_id())), check)
+        function = AddVersion(self._marker(wanted, placeholder_timestamp(self._new_id())), check)
         try:
             marker = await self._tables.compare_and_set(prefix, function, self._checks)
         except _NothingThere:

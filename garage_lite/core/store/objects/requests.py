@@ -178,3 +178,5 @@ class PutRequest(NamedTuple):
     event: EventName = EventName.PUT
     """The name under which notifications report the new version."""
     origin: Origin | None = None
+    writer: str | None = None
+    """See `with_writer`."""

@@ -22,6 +22,7 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     VersionKind,
     live_versions,
+    with_writer,
 )
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
 from garage_lite.core.store.notifications import ObjectChange
@@ -193,7 +194,7 @@ class Objects:
             null=bool(supersedes),
             supersedes=supersedes,
             meta=ObjectMeta(request.headers, checksum, encryption),
-            attributes=request.attributes,
+            attributes=with_writer(request.attributes, request.writer),
         )
         return version if request.origin is None else request.origin.applied_to(version)
 
@@ -353,6 +354,7 @@ class Objects:
         condition: WriteCondition | None = None,
         *,
         bypass: bool = False,
+        writer: str | None = None,
     ) -> DeleteResult:
         """Delete the current version, or permanently delete the given version.
 
@@ -360,7 +362,9 @@ class Objects:
         that does not exist is not an error. Raises PreconditionFailed or NoSuchKey if a condition
         does not hold, and ObjectLocked. `bypass` ignores a retention in governance mode.
         """
-        (result,) = await self.delete_many(bucket, [DeleteKey(key, version_id, condition, bypass)])
+        (result,) = await self.delete_many(
+            bucket, [DeleteKey(key, version_id, condition, bypass, writer)]
+        )
         if isinstance(result, CallerError):
             raise result
         return result

@@ -24,7 +24,7 @@ from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.workers.bucket_restore import BucketRestores
+from garage_lite.core.workers.bucket_jobs import BucketJobs
 from garage_lite.core.workers.registry import Workers
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.https.feature import HttpsFeature
@@ -115,7 +115,7 @@ class AdminContext(StoreContext):
     """Returns the space on the metadata file system. The call is fast."""
     background: Workers
     """The background workers, with their queues and variables."""
-    restores: BucketRestores
+    bucket_jobs: BucketJobs
     cluster: Cluster
     access: TokenAuthorizer
     """Authorizes HTTP requests."""

@@ -52,6 +52,7 @@ DEFERRED_TEXTS: Final = (
     "network.",
     "policy.",
     "presets.",
+    "purge.",
     "rescue.",
     "rewind.",
     "rules.",

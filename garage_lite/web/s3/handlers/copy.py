@@ -58,6 +58,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         customer_key=customer_key(request.header),
         sse_s3=wants_sse_s3(request.headers),
         guard=write_condition(request.header),
+        writer=request.writer,
         tags=tags,
         lock=requested_lock(context, request, request.headers),
         acl=request.acl,

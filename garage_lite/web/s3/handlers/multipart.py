@@ -10,7 +10,7 @@ from garage_lite.core.errors import BadDigest, NoSuchUpload
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
-from garage_lite.core.model.objects import Checksum, ChecksumType, storage_class_of
+from garage_lite.core.model.objects import Checksum, ChecksumType, storage_class_of, with_writer
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
@@ -57,6 +57,7 @@ from garage_lite.web.s3.protocol.xml import Element, escape, name_text
 async def create_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
     check_supported_headers(request.headers, new_object=True)
     algorithm, kind = _checksum_choice(request)
+    tags = parse_tagging_header(request.header("x-amz-tagging"))
     upload_id, upload = await context.uploads.create(
         CreateUploadRequest(
             bucket=request.bucket,
@@ -69,7 +70,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             checksum_type=kind,
             attributes=with_initial_lock(
                 with_acl(
-                    initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                    with_writer(initial_attributes(tags), request.writer),
                     request.acl,
                 ),
                 requested_lock(context, request, request.headers),
@@ -198,6 +199,7 @@ async def complete_multipart_upload(context: S3Context, request: S3Request) -> H
             checksum=_object_checksum(request),
             size=None if size is None else int(size),
             guard=write_condition(request.header),
+            writer=request.writer,
         )
     )
     headers = []

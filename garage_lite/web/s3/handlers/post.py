@@ -186,6 +186,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             customer_key=customer_key(headers.get),
             sse_s3=wants_sse_s3(headers),
             guard=write_condition(headers.get),
+            writer=request.writer,
             attributes=with_initial_lock(
                 with_acl(initial_attributes(tags), request.acl),
                 requested_lock(context, request, headers),

@@ -64,7 +64,14 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
         require_whole_object(request)
     if ORDINARY_HEADERS.issuperset(request.headers):
         body, stored = request.body, stored_headers(request.headers)
-        put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
+        put = PutRequest(
+            request.bucket,
+            request.key,
+            body,
+            stored,
+            content=body.take_whole(),
+            writer=request.writer,
+        )
     else:
         check_supported_headers(request.headers, new_object=True)
         put = PutRequest(
@@ -75,6 +82,7 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
             customer_key=customer_key(request.header),
             sse_s3=wants_sse_s3(request.headers),
             guard=write_condition(request.header),
+            writer=request.writer,
             attributes=with_initial_lock(
                 with_acl(
                     initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
@@ -106,7 +114,12 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
     condition = write_condition(request.header)
     version_id = request.query.get("versionId") or None
     result = await context.objects.delete(
-        request.bucket, request.key, version_id, condition, bypass=may_bypass(request, request.key)
+        request.bucket,
+        request.key,
+        version_id,
+        condition,
+        bypass=may_bypass(request, request.key),
+        writer=request.writer,
     )
     headers = []
     if result.version_id is not None:
@@ -121,7 +134,10 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
     refusals = [_refusal(request, item) for item in wanted]
     fitting = [item for item, refusal in zip(wanted, refusals, strict=True) if refusal is None]
-    fitting = [item._replace(bypass=may_bypass(request, item.key)) for item in fitting]
+    fitting = [
+        item._replace(bypass=may_bypass(request, item.key), writer=request.writer)
+        for item in fitting
+    ]
     results = iter(await context.objects.delete_many(request.bucket, fitting))
     deleted, failed = [], []  # separate lists, in the order of the API's schema
     for item, refusal in zip(wanted, refusals, strict=True):

@@ -6,7 +6,7 @@ import { ErrorNotice } from "../../parts/status.js";
 import { bytes, currentLanguage, sanitizeName, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 
-const withZone = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "long" });
+export const withZone = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "long" });
 
 export function Restore({ bucket, reload }) {
   const refusal = bucket.versioning === "Suspended" ? t("rewind.suspended") : t("rewind.off");
@@ -16,11 +16,11 @@ export function Restore({ bucket, reload }) {
     </section>`;
 }
 
-function RestoreForm({ bucketId, reload }) {
-  // The job that this page started. Without one, the node's latest restore is shown.
+/** Follows the job that this page started or, without one, the latest one that is no preview. */
+export function useJob(listing, bucketId, reload) {
   const [started, setStarted] = useState(null);
   const [error, setError] = useState(null);
-  const jobs = useQuery(() => read("ListBucketRestores", { bucketId }), [bucketId, started?.id]);
+  const jobs = useQuery(() => read(listing, { bucketId }), [bucketId, started?.id]);
   const job = started ? jobs.data?.find(({ id }) => id === started.id) : jobs.data?.find(({ preview }) => !preview);
   const running = job?.state === "running";
   useEffect(() => {
@@ -35,6 +35,13 @@ function RestoreForm({ bucketId, reload }) {
     setError(null);
     return work().catch(setError);
   };
+  // A preview no longer describes the form once the form has been edited.
+  const edited = () => started?.preview && !running && setStarted(null);
+  return { job, running, error: error ?? jobs.error, isLost: Boolean(started && jobs.data && !job), attempt, setStarted, edited };
+}
+
+function RestoreForm({ bucketId, reload }) {
+  const { job, running, error, isLost, attempt, setStarted, edited } = useJob("ListBucketRestores", bucketId, reload);
   const start = (to, prefix, confirm) =>
     attempt(async () => setStarted(await change("RestoreBucket", { bucketId, to: new Date(to).toISOString(), prefix, confirm })));
   const submit = (event) => {
@@ -42,8 +49,6 @@ function RestoreForm({ bucketId, reload }) {
     const fields = new FormData(event.target);
     start(fields.get("rewind-to"), fields.get("rewind-prefix"), false);
   };
-  // A preview no longer describes the form once the form has been edited.
-  const edited = () => started?.preview && !running && setStarted(null);
   const changes = job && job.restored.objects + job.deleted.objects;
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   return html`
@@ -54,8 +59,8 @@ function RestoreForm({ bucketId, reload }) {
       </div>
       <div class="actions"><button class="button" disabled=${running}>${t("rewind.preview")}</button></div>
     </form>
-    <${ErrorNotice} error=${error ?? jobs.error} />
-    ${started && jobs.data && !job && html`<p class="notice warn">${t("rewind.lost")}</p>`}
+    <${ErrorNotice} error=${error} />
+    ${isLost && html`<p class="notice warn">${t("rewind.lost")}</p>`}
     ${job && html`<${Report} job=${job} />`}
     ${running && html`<div class="actions"><${AsyncButton} class="button"
       run=${() => attempt(() => change("CancelBucketRestore", { bucketId, id: job.id }))}>${t("rewind.stop")}<//></div>`}
@@ -73,19 +78,23 @@ function Report({ job }) {
     failed: t("rewind.failed", { why: job.error }),
   };
   const warnings = { lifecycle: t("rewind.warn_lifecycle"), versioning: t("rewind.warn_versioning") };
-  const counts = (tally) => ({ n: tally.objects, size: bytes(tally.bytes) });
   return html`
     <h3>${job.prefix ? t("rewind.prefix_at", { when, prefix: sanitizeName(job.prefix) }) : t("rewind.bucket_at", { when })}</h3>
-    ${job.warnings.map(({ code, message }) => html`<p key=${code} class="notice warn">${warnings[code] ?? message}</p>`)}
+    <${JobWarnings} job=${job} texts=${warnings} />
     <p role="status">${states[job.state]}</p>
     ${job.state === "running" && html`<progress class="bar" aria-label=${t("rewind.title")}></progress>`}
     <${Keys} title=${preview ? t("rewind.to_restore", counts(restored)) : t("rewind.restored", counts(restored))} names=${restored.examples} total=${restored.objects} />
     <${Keys} title=${preview ? t("rewind.to_delete", counts(deleted)) : t("rewind.deleted", counts(deleted))} names=${deleted.examples} total=${deleted.objects} />
     <p>${t("rewind.unchanged", { n: job.unchanged })}</p>
-    ${failed > 0 && html`<${Keys} title=${t("rewind.failures", { n: failed })} names=${job.failures.map(({ key, reason }) => `${key}: ${reason}`)} total=${failed} />`}`;
+    ${failed > 0 && html`<${Keys} title=${t("rewind.failures", { n: failed })} names=${failureLines(job)} total=${failed} />`}`;
 }
 
-const Keys = ({ title, names, total }) => html`
+export const counts = (tally) => ({ n: tally.objects, size: bytes(tally.bytes) });
+export const failureLines = (job) => job.failures.map(({ key, reason }) => `${key}: ${reason}`);
+export const JobWarnings = ({ job, texts }) =>
+  job.warnings.map(({ code, message }) => html`<p key=${code} class="notice warn">${texts[code] ?? message}</p>`);
+
+export const Keys = ({ title, names, total }) => html`
   <div><p>${title}</p>
     ${names.length > 0 && html`<ul class="names">${names.map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>`}
     ${total > names.length && html`<p class="soft">${t("uploads.more", { n: total - names.length })}</p>`}</div>`;

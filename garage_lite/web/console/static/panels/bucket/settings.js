@@ -8,11 +8,12 @@ import { Lifecycle } from "./lifecycle.js";
 import { Notifications } from "./notifications.js";
 import { ObjectLock } from "./object-lock.js";
 import { Quotas } from "./quotas.js";
+import { Purge } from "./purge.js";
 import { Restore } from "./restore.js";
 import { EmptyBucket } from "./versions/empty.js";
 import { Versioning } from "./versions/versioning.js";
 
-const CARDS = [Aliases, Quotas, Versioning, Encryption, ObjectLock, Lifecycle, Cors, Notifications, Restore, EmptyBucket, DeleteBucket];
+const CARDS = [Aliases, Quotas, Versioning, Encryption, ObjectLock, Lifecycle, Cors, Notifications, Restore, Purge, EmptyBucket, DeleteBucket];
 
 export const Tab = ({ bucket, reload }) => html`
   <div class="stack narrow">${CARDS.map((Card) => html`<${Card} key=${Card.name} bucket=${bucket} reload=${reload} />`)}</div>`;

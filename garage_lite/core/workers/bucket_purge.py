@@ -1,0 +1,158 @@
+"""Removes what an access key wrote to a versioned bucket after a given time, as a background job.
+
+The job aborts the key's unfinished uploads, then removes its versions and delete markers, which
+makes the earlier versions current again. It bypasses a retention in governance mode, and no other
+lock. It adds no version, so it works on a full disk. A preview does the same without writing.
+`core/store/purge_plan.py` makes the decisions.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from garage_lite.core.errors import CallerError, NoSuchUpload, ObjectLocked, Unavailable
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.object_lock.retention import check_removal, lock_of
+from garage_lite.core.model.objects import writer_of
+from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
+from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.purge_plan import PurgeScope, check_purge_versioning, check_scope
+from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
+from garage_lite.core.store.versions.scan import START, page_after
+from garage_lite.core.tasks import map_bounded
+from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, JobState, KeyTally
+from garage_lite.core.workers.runtime.runner import BUSY, StepResult, WorkerProgress
+
+PAGE_VERSIONS: Final = 256
+"""With Object Lock, each removal is a compare-and-set of its own."""
+PAGE_UPLOADS: Final = 32
+WRITERS_MAX: Final = 50
+"""Maximum access keys that a report lists."""
+_ATTEMPTS: Final = 30
+"""A full disk may need a minute to release what the previous steps have removed."""
+
+
+class PurgeJob(BucketJob):
+    """One purge or preview. `examined` counts versions and delete markers."""
+
+    log = logging.getLogger(__name__)
+    busy_message = "A purge of this bucket is running."
+
+    def __init__(
+        self, services: JobServices, bucket: Bucket, scope: PurgeScope, *, preview: bool
+    ) -> None:
+        """Raises NotAllowedHere or InvalidArgument."""
+        super().__init__(services, bucket.id, scope, preview)
+        check_purge_versioning(bucket)
+        check_scope(scope, self.started_ms)
+        self.name = f"Bucket purge preview {self.id}" if preview else f"Bucket purge {self.id}"
+        self.scope = scope
+        self.warnings = warnings_for(bucket, RestorePoint(b"", scope.after_ms), self.started_ms)
+        self.versions, self.markers, self.uploads = KeyTally(), KeyTally(), KeyTally()
+        self.writers: dict[str | None, KeyTally] = {}
+        """All writes of the period by access key, including those that the job leaves alone."""
+        self._has_uploads = True
+        self._upload_marker: UploadListMarker | None = None
+        self._marker = START
+        self._page: VersionPage | None = None
+        """Kept for a retry, so that the versions that a failed attempt removed are counted."""
+
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(progress=f"{format_count(self.examined, 'version')} examined")
+
+    def _summary(self) -> str:
+        return (
+            f"{self.versions.count} versions, {self.markers.count} delete markers and"
+            f" {self.uploads.count} uploads removed"
+        )
+
+    async def _step(self) -> StepResult:
+        if self._is_canceled:
+            return self._end(JobState.CANCELED)
+        bucket = self._services.catalog.bucket_by_id(self.bucket)
+        check_purge_versioning(bucket)
+        try:
+            result = await (self._next_uploads() if self._has_uploads else self._next_page(bucket))
+        except Unavailable as error:
+            return self._retry(error, _ATTEMPTS)
+        self._attempts = 0
+        return result
+
+    async def _next_uploads(self) -> StepResult:
+        page = await self._services.uploads.list_uploads(
+            self.bucket, after=self._upload_marker, limit=PAGE_UPLOADS
+        )
+        sizes = [size async for size in map_bounded(self._purge_upload, [*zip(page.entries)])]
+        for entry, size in zip(page.entries, sizes, strict=True):
+            if size is not None:
+                self._count_writer(writer_of(entry.upload.attributes), entry.key, size)
+                if self.scope.covers_writer(writer_of(entry.upload.attributes)):
+                    self.uploads.add(entry.key, size)
+        self._upload_marker, self._has_uploads = page.next, page.next is not None
+        return BUSY
+
+    async def _purge_upload(self, entry: UploadEntry) -> int | None:
+        """Return the upload's size if it was started or received a part in the period. Abort it if
+        it also belongs to the access key."""
+        uploads, where = self._services.uploads, (self.bucket, entry.key, entry.upload_id)
+        size, is_recent = 0, self.scope.covers_time(entry.upload.started_ms)
+        marker: int | None = 0
+        with suppress(NoSuchUpload):  # completed or aborted concurrently
+            while marker is not None:
+                page = await uploads.list_parts(*where, marker)
+                size += sum(part.size for _, part in page.parts)
+                is_recent |= any(self.scope.covers_time(part.mtime_ms) for _, part in page.parts)
+                marker = page.next_marker
+            if is_recent:
+                if (
+                    self.scope.covers_writer(writer_of(entry.upload.attributes))
+                    and not self.is_preview
+                ):
+                    await uploads.abort(*where)
+                return size
+        return None
+
+    async def _next_page(self, bucket: Bucket) -> StepResult:
+        page = self._page = self._page or await page_after(
+            self._services.listing, bucket.id, self._marker, limit=PAGE_VERSIONS
+        )
+        recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
+        chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
+        for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
+            if refusal is not None:
+                self._add_failure(entry.key, refusal.message)
+            else:
+                (self.markers if entry.is_marker else self.versions).add(entry.key, entry.size)
+        for entry in recent:
+            self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
+        self.examined += len(page.entries)
+        if page.next is None:
+            return self._end(JobState.FINISHED)
+        self._marker, self._page = page.next, None
+        return BUSY
+
+    async def _remove(
+        self, bucket: Bucket, entries: Sequence[VersionEntry]
+    ) -> list[CallerError | None]:
+        """Return for each version why it stays, or None."""
+        if self.is_preview or not entries:
+            return [self._refusal(entry) for entry in entries]
+        wanted = [DeleteKey(entry.key, entry.version_id, bypass=True) for entry in entries]
+        results = await self._services.objects.delete_many(bucket, wanted)
+        return [result if isinstance(result, CallerError) else None for result in results]
+
+    def _refusal(self, entry: VersionEntry) -> ObjectLocked | None:
+        try:
+            check_removal(lock_of(entry.attributes), self.started_ms, bypass=True)
+        except ObjectLocked as error:
+            return error
+        return None
+
+    def _count_writer(self, writer: str | None, key: bytes, size: int) -> None:
+        if writer in self.writers or len(self.writers) < WRITERS_MAX:
+            self.writers.setdefault(writer, KeyTally()).add(key, size)

@@ -1,0 +1,87 @@
+// Removes what a stolen key wrote after a given time: a preview, the password, then the progress.
+import { change } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { ErrorNotice } from "../../parts/status.js";
+import { bytes, sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+import { JobWarnings, Keys, counts, failureLines, useJob, withZone } from "./restore.js";
+
+export function Purge({ bucket, reload }) {
+  return bucket.versioning === "Enabled" && html`
+    <section class="card stack"><div><h2>${t("purge.title")}</h2><p class="hint">${t("purge.hint")}</p></div>
+      <${PurgeForm} bucketId=${bucket.id} reload=${reload} />
+    </section>`;
+}
+
+function PurgeForm({ bucketId, reload }) {
+  const { job, running, error, isLost, attempt, setStarted, edited } = useJob("ListBucketPurges", bucketId, reload);
+  const [confirming, setConfirming] = useState(false);
+  const preview = (after, accessKeyId) =>
+    attempt(async () => setStarted(await change("PreviewBucketPurge", { bucketId, after: new Date(after).toISOString(), accessKeyId })));
+  const submit = (event) => {
+    event.preventDefault();
+    preview(new FormData(event.target).get("purge-after"), null);
+  };
+  // What any key writes after the preview has not been seen by the owner, and stays.
+  const purge = async ({ password }) => {
+    const scope = job.accessKeyId ? { accessKeyId: job.accessKeyId } : { allKeys: true, before: job.startedAt };
+    setStarted(await change("PurgeBucketWrites", { bucketId, after: job.after, ...scope }, undefined, password));
+  };
+  const previewed = job?.preview && job.state === "finished";
+  const total = job && job.versions.objects + job.deleteMarkers.objects + job.uploads.objects;
+  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  return html`
+    <form class="stack" onSubmit=${submit} onInput=${edited}>
+      <${Field} label=${t("purge.after")} hint=${t("rewind.zone", { zone })} name="purge-after" type="datetime-local" step="1" required />
+      <div class="actions"><button class="button" disabled=${running}>${t("purge.preview")}</button></div>
+    </form>
+    <${ErrorNotice} error=${error} />
+    ${isLost && html`<p class="notice warn">${t("rewind.lost")}</p>`}
+    ${previewed && job.writers.length > 0 && html`<${Writers} job=${job} choose=${(key) => preview(job.after, key || null)} />`}
+    ${job && html`<${Report} job=${job} />`}
+    ${running && html`<div class="actions"><${AsyncButton} class="button"
+      run=${() => attempt(() => change("CancelBucketPurge", { bucketId, id: job.id }))}>${t("rewind.stop")}<//></div>`}
+    ${previewed && (total ? html`<div class="actions"><button class="button primary danger"
+      onClick=${() => setConfirming(true)}>${t("purge.start")}</button></div>` : html`<p>${t("purge.nothing")}</p>`)}
+    ${confirming && html`<${FormDialog} title=${t("purge.title")} close=${() => setConfirming(false)} submit=${purge} action=${t("purge.confirm")} danger>
+      <p>${job && scopeText(job)}</p><p>${t("purge.sure")}</p><${Password} /><//>`}`;
+}
+
+const scopeText = (job) => job.accessKeyId
+  ? t("purge.by_key", { key: job.accessKeyId, when: withZone(job.after) }) : t("purge.by_all", { when: withZone(job.after) });
+
+function Writers({ job, choose }) {
+  const label = (one) => t("purge.writer", {
+    name: one.name === null ? t("purge.deleted_key") : sanitizeName(one.name), key: one.accessKeyId, n: one.writes, size: bytes(one.bytes),
+  });
+  const chosen = job.accessKeyId && job.writers.find((one) => one.accessKeyId === job.accessKeyId);
+  return html`
+    <${Field} label=${t("purge.key")} name="purge-key">${(attributes) => html`
+      <select ...${attributes} value=${job.accessKeyId ?? ""} onChange=${(event) => choose(event.target.value)}>
+        <option value="">${t("purge.all_keys")}</option>
+        ${job.writers.filter((one) => one.accessKeyId).map((one) => html`<option key=${one.accessKeyId} value=${one.accessKeyId}>${label(one)}</option>`)}
+      </select>`}<//>
+    ${chosen && chosen.name !== null && html`<p class="notice warn">${t("purge.still_valid")}</p>`}
+    ${chosen && job.writers.some((one) => !one.accessKeyId) && html`<p class="notice">${t("purge.unrecorded")}</p>`}`;
+}
+
+function Report({ job }) {
+  const { failed, preview } = job;
+  const states = {
+    running: t("purge.running", { n: job.examined }),
+    finished: preview ? t("rewind.previewed") : failed ? t("purge.incomplete") : t("purge.finished"),
+    canceled: t("rewind.canceled"),
+    failed: t("rewind.failed", { why: job.error }),
+  };
+  const tally = (title, found) => html`<${Keys} title=${title} names=${found.examples} total=${found.objects} />`;
+  return html`
+    <h3>${scopeText(job)}</h3>
+    <${JobWarnings} job=${job} texts=${{ lifecycle: t("purge.warn_lifecycle"), versioning: t("rewind.warn_versioning") }} />
+    <p role="status">${states[job.state]}</p>
+    ${job.state === "running" && html`<progress class="bar" aria-label=${t("purge.title")}></progress>`}
+    ${tally(t("purge.versions", counts(job.versions)), job.versions)}
+    ${tally(t("purge.markers", counts(job.deleteMarkers)), job.deleteMarkers)}
+    ${tally(t("purge.uploads", counts(job.uploads)), job.uploads)}
+    ${failed > 0 && html`<${Keys} title=${t("purge.failures", { n: failed })} names=${failureLines(job)} total=${failed} />`}`;
+}

@@ -1,0 +1,170 @@
+"""Tests for purging a stolen key's writes through the Admin API."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from garage_lite.core.crdt import LwwMap
+from garage_lite.core.errors import DiskFull
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.object_lock.configuration import LockMode
+from garage_lite.core.model.object_lock.retention import (
+    NO_LOCK,
+    Retention,
+    VersionLock,
+    with_initial_lock,
+)
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.workers import bucket_jobs, bucket_purge
+from garage_lite.core.workers.runtime.runner import BUSY
+from tests.web.admin.handlers.test_objects import Content
+from tests.web.admin.test_bucket_restore import Versioned
+
+
+class Attacked(Versioned):
+    async def write(self, writer, key, content=b"junk", lock=NO_LOCK):
+        attributes = with_initial_lock(LwwMap(), lock)
+        request = PutRequest(self.row, key, Content(content), attributes=attributes, writer=writer)
+        await self.lone.objects.put(request)
+
+    async def purge(self, after, operation="PurgeBucketWrites", **more):
+        job = await self.do(operation, {"bucketId": self.hex, "after": after, **more})
+        while job["state"] == "running":
+            await asyncio.sleep(0.001)
+            jobs = await self.do("ListBucketPurges", {"bucketId": self.hex})
+            (job,) = (each for each in jobs if each["id"] == job["id"])
+        return job
+
+    async def preview(self, after, **more):
+        return await self.purge(after, "PreviewBucketPurge", **more)
+
+
+@pytest.fixture
+async def bucket(lone):
+    made = Attacked(lone, await lone.bucket())
+    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
+    return made
+
+
+def counts(job):
+    return job["versions"]["objects"], job["deleteMarkers"]["objects"], job["failed"]
+
+
+@pytest.mark.parametrize("page", [1, 2, 256])
+async def test_only_the_later_writes_of_the_key_are_removed(bucket, monkeypatch, page):
+    monkeypatch.setattr(bucket_purge, "PAGE_VERSIONS", page)
+    for key in (b"deleted", b"overwritten"):
+        await bucket.write("thief", key, key)
+    then = bucket.moment()
+    await bucket.write("laptop", b"shared", b"good")
+    await bucket.write(None, b"by the console", b"good")
+    state, good = await bucket.state(), await bucket.versions()
+    for key in (b"overwritten", b"overwritten", b"shared", b"new"):
+        await bucket.write("thief", key)
+    for key in (b"deleted", b"overwritten", b"by the console"):
+        await bucket.lone.objects.delete(bucket.row, key, writer="thief")
+    attacked = await bucket.versions()
+
+    preview = await bucket.preview(then, accessKeyId="thief")
+    assert counts(preview) == (4, 3, 0) and await bucket.versions() == attacked
+    writes = {each["accessKeyId"]: each["writes"] for each in preview["writers"]}
+    assert writes == {"thief": 7, "laptop": 1, None: 1}
+
+    assert counts(await bucket.purge(then, accessKeyId="thief")) == (4, 3, 0)
+    assert await bucket.versions() == good and await bucket.state() == state
+    assert counts(await bucket.purge(then, accessKeyId="thief")) == (0, 0, 0)
+    assert await bucket.do("ListBucketRestores", {"bucketId": bucket.hex}) == []
+
+
+async def test_a_purge_of_all_keys_keeps_what_was_written_after_the_period(bucket):
+    await bucket.write(None, b"early")
+    after = bucket.moment()
+    await bucket.write(None, b"unrecorded")
+    await bucket.write("thief", b"recorded")
+    before = bucket.moment()
+    await bucket.write("new key", b"late")
+    assert counts(await bucket.purge(after, allKeys=True, before=before)) == (2, 0, 0)
+    assert list(await bucket.state()) == [b"early", b"late"]
+
+
+async def test_only_a_retention_in_governance_mode_is_bypassed(bucket):
+    await bucket.do("SetBucketObjectLock", {"bucketId": bucket.hex})
+    then, until_ms = bucket.moment(), bucket.lone.context.now_ms() + 10**9
+    for mode in LockMode:
+        await bucket.write("k", mode.value.encode(), lock=VersionLock(Retention(mode, until_ms)))
+    await bucket.write("k", b"held", lock=VersionLock(legal_hold=True))
+    preview, job = await bucket.preview(then), await bucket.purge(then, accessKeyId="k")
+    assert counts(preview) == counts(job) == (1, 0, 2)
+    assert preview["failures"] == job["failures"]
+    assert list(await bucket.state()) == [b"COMPLIANCE", b"held"]
+
+
+async def test_a_step_that_finds_the_disk_full_is_repeated_and_counted_once(bucket, monkeypatch):
+    then, objects = bucket.moment(), bucket.lone.context.bucket_jobs.services.objects
+    for key in (b"a", b"b"):
+        await bucket.write("k", key)
+    delete_many = objects.delete_many
+
+    async def fail_half_way(row, keys):
+        monkeypatch.setattr(objects, "delete_many", delete_many)
+        await delete_many(row, keys[:1])
+        raise DiskFull
+
+    monkeypatch.setattr(objects, "delete_many", fail_half_way)
+    monkeypatch.setattr(bucket_jobs, "_RETRY", BUSY)
+    job = await bucket.purge(then, accessKeyId="k")
+    assert (job["state"], counts(job)) == ("finished", (2, 0, 0)) and not await bucket.versions()
+
+
+async def test_a_canceled_purge_says_so(bucket, monkeypatch):
+    monkeypatch.setattr(bucket_purge, "PAGE_VERSIONS", 1)
+    then = bucket.moment()
+    for number in range(50):
+        await bucket.write("k", b"%d" % number)
+    request = {"bucketId": bucket.hex, "after": then, "allKeys": True}
+    job = await bucket.do("PurgeBucketWrites", request)
+    await bucket.do("CancelBucketPurge", {"bucketId": bucket.hex, "id": job["id"]})
+    while job["state"] == "running":
+        await asyncio.sleep(0.001)
+        (job,) = await bucket.do("ListBucketPurges", {"bucketId": bucket.hex})
+    assert job["state"] == "canceled"
+    assert len(await bucket.versions()) == 50 - job["versions"]["objects"] > 0
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({}, "either an access key or all keys"),
+        ({"accessKeyId": ""}, "either an access key or all keys"),
+        ({"accessKeyId": "k", "allKeys": True}, "either an access key or all keys"),
+        ({"accessKeyId": "laptop"}, "not its name"),
+        ({"allKeys": True, "after": "2400-01-01T00:00:00Z"}, "in the future"),
+        ({"allKeys": True, "before": "2000-01-01T00:00:00Z"}, "later than its start"),
+        ({"allKeys": True, "suspend": True}, "Versioning is not enabled"),
+    ],
+)
+async def test_an_unclear_purge_is_refused(bucket, fields, message):
+    then, fields = bucket.moment(), dict(fields)
+    await bucket.do("CreateKey", {"name": "laptop"})
+    await bucket.write("k", b"file")
+    if fields.pop("suspend", False):
+        await bucket.lone.context.buckets.set_versioning(bucket.id, Versioning.SUSPENDED)
+    with pytest.raises(Exception, match=message):
+        await bucket.lone.do("PurgeBucketWrites", {"bucketId": bucket.hex, "after": then, **fields})
+    assert len(await bucket.versions()) == 1
+
+
+async def test_a_restore_on_a_full_disk_points_to_the_purge(bucket, monkeypatch):
+    await bucket.write("k", b"file", b"good")
+    then = bucket.moment()
+    await bucket.write("k", b"file")
+
+    async def refuse(request):
+        raise DiskFull("Space will be freed shortly.")
+
+    monkeypatch.setattr(bucket.lone.context.bucket_jobs.services.copies, "copy_object", refuse)
+    job = await bucket.restore(then)
+    assert job["state"] == "failed" and "bucket purge-writes" in job["error"]
+    assert "freed shortly" not in job["error"]
