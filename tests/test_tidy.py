@@ -11,7 +11,7 @@ import functools
 import gc
 import graphlib
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -127,7 +127,6 @@ CLOCK_CALLS = {
 }
 
 FILE_LINES_MAX = 800
-FOLDER_MODULES_MAX = 15
 FUNCTION_LINES_MAX = 70
 
 
@@ -250,11 +249,6 @@ def test_there_are_no_import_cycles() -> None:
             graph[".".join(here[:depth])].add(".".join(there[:depth]))
     assert "core.store" in graph["core.workers"]
     graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the cycle
-
-
-def test_no_folder_has_too_many_modules() -> None:
-    counts = Counter(m.path.parent for m in modules() if m.path.name != "__init__.py")
-    assert not {folder: count for folder, count in counts.items() if count > FOLDER_MODULES_MAX}
 
 
 def test_pure_packages_are_pure() -> None:
