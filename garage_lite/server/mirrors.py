@@ -21,6 +21,11 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
     def minute() -> int:
         return platform.minute_of_day(platform.clock.now_us())
 
+    async def doubt() -> str | None:
+        if node.metadata.status().damage or node.background.is_recovering():
+            return "This node's metadata is damaged or recovering; see `garage-lite troubles`."
+        return None
+
     def create() -> Mirrors:
         from garage_lite.web.transfer.mirror.service import Mirrors, MirrorServices
 
@@ -36,6 +41,7 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
                 node.directory,
                 lambda: admin.known,
                 platform.minute_of_day,
+                doubt,
                 limits,
             )
         )

@@ -64,9 +64,6 @@ class Side:
         self.stored.append(key)
         return size
 
-    async def delete(self, key):
-        del self.etags[key]
-
 
 async def run(source, destination, report=None, **options):
     report = report or Report()
@@ -78,14 +75,16 @@ async def run(source, destination, report=None, **options):
 CONTENTS = st.dictionaries(st.text("abé", min_size=1, max_size=3), st.sampled_from("xy"))
 
 
-@given(CONTENTS, CONTENTS, st.booleans(), st.randoms(use_true_random=False))
-def test_any_order_and_repeats_copy_each_difference_once(wanted, found, delete, random):
+@given(CONTENTS, CONTENTS, st.randoms(use_true_random=False))
+def test_any_order_and_repeats_copy_each_difference_once(wanted, found, random):
     order = [*wanted, *random.sample(sorted(wanted), len(wanted) // 2)]
     random.shuffle(order)
     destination = Side(found, sorted(found))
-    counts = asyncio.run(run(Side(wanted, order), destination, delete=delete)).counts("b")
+    extra = set()
+    counts = asyncio.run(run(Side(wanted, order), destination, on_extra=extra.add)).counts("b")
     different = sorted(key for key in wanted if found.get(key) != wanted[key])
-    assert destination.etags == (wanted if delete else found | wanted)
+    assert destination.etags == found | wanted
+    assert extra - wanted.keys() == found.keys() - wanted.keys()
     assert sorted(destination.stored) == different
     assert (counts.copied, counts.done, counts.total) == (len(different), len(wanted), len(wanted))
     assert counts.done_bytes == 10 * len(wanted)

@@ -48,10 +48,13 @@ class Pair:
             S3Client(Endpoint(f"http://{w.host}", w.key.id, w.key.secret), w.clock)
             for w in (here, there)
         )
-        self.services = MirrorServices(
-            LocalFiles(), str(directory), here.storage, here.names, lambda: [HERE], lambda _: 0
-        )
+        self.doubt = None
+        node = here.storage, here.names, lambda: [HERE], lambda _: 0, self._doubt
+        self.services = MirrorServices(LocalFiles(), str(directory), *node)
         self.mirrors = Mirrors(self.services)
+
+    async def _doubt(self):
+        return self.doubt
 
     def settings(self, **changes):
         endpoint = Endpoint(self.proxy.url, self.there.key.id, self.there.key.secret)

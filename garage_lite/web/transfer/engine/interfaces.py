@@ -147,7 +147,3 @@ class Destination(Protocol):
         wraps its steps in `transfer.retry`.
         """
         ...
-
-    async def delete(self, key: str) -> None:
-        """Delete a key that the source lacks. Called only if the transfer propagates deletions."""
-        ...

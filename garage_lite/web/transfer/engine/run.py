@@ -42,8 +42,8 @@ _YIELD_KEYS: Final = 128
 class RunOptions:
     concurrency: int = 16
     """Keys in progress at a time."""
-    delete: bool = False
-    """Whether to delete the keys that only the destination has."""
+    on_extra: Callable[[str], None] | None = None
+    """Called with each key that the destination lists and the source has not listed so far."""
 
 
 async def count_source(source: Source, report: Report, bucket: str) -> None:
@@ -134,15 +134,19 @@ class _Run:
         self._has_recovered = False
 
     async def run(self) -> bool:
+        on_extra = self._options.on_extra
         try:
             async with (
                 aclosing(self._source.listing()) as wanted,
                 aclosing(without_repeats(wanted)) as unique,
                 aclosing(self._destination.listing()) as found,
-                aclosing(pairs(unique, found, with_extra=self._options.delete)) as paired,
+                aclosing(pairs(unique, found, with_extra=on_extra is not None)) as paired,
             ):
                 async for pair in paired:
-                    await self._dispatch(pair)
+                    if pair.wanted:
+                        await self._dispatch(pair)
+                    elif on_extra is not None:
+                        on_extra(pair.key)
             while self._running:
                 await self._wait_for_a_key()
             self._raise_error()
@@ -153,7 +157,7 @@ class _Run:
 
     async def _dispatch(self, pair: Pair) -> None:
         self._raise_error()
-        if pair.wanted and pair.found and self._destination.is_up_to_date(pair.wanted, pair.found):
+        if pair.found and self._destination.is_up_to_date(pair.wanted, pair.found):
             self._counts.done_bytes += _size(pair.wanted)
             self._count_unchanged()
             if self._counts.done % _YIELD_KEYS == 0:
@@ -190,7 +194,7 @@ class _Run:
     async def _record_outcome(self, pair: Pair) -> None:
         counts, transfer = self._counts, _KeyTransfer(self._report, self._bucket, pair, self._retry)
         try:
-            await (self._copy(pair, transfer) if pair.wanted else self._delete(pair.key))
+            await self._copy(pair, transfer)
             self._has_recovered |= self._failures_in_a_row > 0
             self._failures_in_a_row = 0
         except ObjectGone:
@@ -228,12 +232,6 @@ class _Run:
                 self._counts.copied_bytes += size
             return
         raise ObjectError(f"The object kept changing while it was being copied. {cause}")
-
-    async def _delete(self, key: str) -> None:
-        # A listing in another order only seems to lack the key.
-        if not await self._retry(lambda: self._source.lookup(key)):
-            await self._retry(lambda: self._destination.delete(key))
-            self._counts.deleted += 1
 
     def _count_unchanged(self) -> None:
         if self._copied_earlier:

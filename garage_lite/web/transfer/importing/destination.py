@@ -276,9 +276,6 @@ class LocalDestination:
             await self._locally(step)
         return bool(steps)
 
-    async def delete(self, key: str) -> None:
-        raise errors.InvariantBroken("an import propagates no deletions")
-
 
 def _check_key(key: str) -> None:
     try:

@@ -6,6 +6,8 @@ record       a mirror's settings and history, its schedule, and when it is behin
 checks       tests a destination before it is used
 source       reads a bucket of this cluster
 destination  compares and writes objects on the other server
+review       checks the names of the copies after a run, and propagates deletions
+names        the names under which a server may store a key
 uploads      aborts the multipart uploads that a run left unfinished
 bandwidth    the limits on the send rate
 """

@@ -39,13 +39,15 @@ from garage_lite.web.transfer.engine.interfaces import (
     FatalError,
     History,
     KeyTransfer,
+    ObjectConflict,
     ObjectError,
     Source,
     TemporaryError,
     TransferError,
 )
 from garage_lite.web.transfer.mirror.bandwidth import Pacer
-from garage_lite.web.transfer.mirror.record import Record
+from garage_lite.web.transfer.mirror.names import as_path
+from garage_lite.web.transfer.mirror.record import CLOCK_MARGIN_MS, Record
 from garage_lite.web.transfer.mirror.uploads import Uploads
 
 T = TypeVar("T")
@@ -60,6 +62,10 @@ _COMPARED: Final = STORED - {"expires", REDIRECT_LOCATION_HEADER, "x-amz-storage
 _DENIALS_MAX: Final = 32
 _DAMAGED: Final = ("BadDigest", "InvalidDigest")
 _NO_TAGS: Final = "The server does not store object tags, or does not allow this key to use them."
+SAME_NAME: Final = (
+    "The server stores this key and another one under the same name, so only one of them has a"
+    " copy. Rename one of them here."
+)
 
 
 def part_spans(size: int, original: Sequence[int] | None) -> list[Span] | None:
@@ -88,6 +94,10 @@ def _comparable(headers: Mapping[str, str]) -> dict[str, str]:
     }
 
 
+async def _has(source: Source, key: str, transfer: KeyTransfer) -> bool:
+    return bool(await transfer.retry(partial(source.lookup, key)))
+
+
 class _OtherEtag(Exception):
     """The server's ETag is not the predicted one, so the copy needs SOURCE_ETAG."""
 
@@ -109,7 +119,18 @@ class _Copy:
 class RemoteDestination:
     """See `interfaces.Destination`. It lasts for one run."""
 
-    def __init__(self, client: S3Client, record: Record, uploads: Uploads, pacer: Pacer) -> None:
+    def __init__(
+        self,
+        client: S3Client,
+        record: Record,
+        uploads: Uploads,
+        pacer: Pacer,
+        doubt: Callable[[], Awaitable[str | None]],
+    ) -> None:
+        """See `MirrorServices.doubt`."""
+        self.doubt = doubt
+        self.needs_review = False
+        """Whether a key was written, or was missing from the listing or from the bucket."""
         self._client = client
         self._record = record
         self._bucket = record.settings.remote_bucket
@@ -165,6 +186,15 @@ class RemoteDestination:
         except errors.Missing:
             return None
 
+    async def compare(self, entry: Entry) -> tuple[int | None, bool]:
+        """Return the size of what the server has for a key, and whether it has this content."""
+        async with self._translated():
+            head = await self._head(self._prefix + entry.key)
+        return (None, False) if head is None else (head.size or 0, self._has_content(entry, head))
+
+    def note_extra(self, key: str) -> None:
+        self.needs_review = True
+
     async def delete(self, key: str) -> None:
         async with self._translated():
             await self._client.delete(self._bucket, self._prefix + key)
@@ -179,15 +209,25 @@ class RemoteDestination:
     ) -> int | None:
         copy = await transfer.retry(partial(self._prepare, source, wanted[0], transfer))
         size = copy.entry.size
-        if found and found[0].size == size:
-            head = await self._retry(transfer, partial(self._head, copy.key))
-            if head is not None and self._has_content(copy, head):
-                if copy.entry.mtime_ms < self._record.compared_ms:
-                    return None
-                if _comparable(head.headers) == _comparable(copy.headers):
-                    return (
-                        0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
-                    )
+        self.needs_review |= not found
+        head = await self._existing(copy, found)
+        has_content = head is not None and self._has_content(copy.entry, head)
+        if has_content and copy.entry.mtime_ms < self._record.compared_ms:
+            return None
+        there_ms = found[0].mtime_ms if found else head and head.modified_ms
+        is_newer = bool(there_ms and there_ms // 1000 >= copy.entry.mtime_ms // 1000)
+        if is_newer and (doubt := await self.doubt()):
+            if has_content:  # Its headers and tags may be newer too.
+                return None
+            raise ObjectConflict(f"Its copy is newer, and was not replaced. {doubt}")
+        if head is not None and has_content:
+            if _comparable(head.headers) == _comparable(copy.headers):
+                return 0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
+        elif head is not None and not found:
+            path = as_path(copy.entry.key)
+            if path not in ("", copy.entry.key) and await _has(source, path, transfer):
+                raise ObjectConflict(SAME_NAME)
+        self.needs_review = True
         spans = part_spans(size, await transfer.retry(partial(source.part_sizes, copy.entry)))
         send = partial(self._put, copy) if spans is None else partial(self._put_parts, copy, spans)
         try:
@@ -200,6 +240,18 @@ class RemoteDestination:
         self._denials = 0
         return size
 
+    async def _existing(self, copy: _Copy, found: History) -> Head | None:
+        """Look the copy up if it may be current, or may be listed under another name."""
+        entry, last = copy.entry, self._record.last_run
+        if found:
+            is_possible = found[0].size == entry.size
+        else:
+            was_offered = last is not None and entry.mtime_ms < last.ended_ms + CLOCK_MARGIN_MS
+            is_possible = was_offered or as_path(entry.key) != entry.key
+        if not is_possible:
+            return None
+        return await self._retry(copy.transfer, partial(self._head, copy.key))
+
     async def _prepare(self, source: Source, entry: Entry, transfer: KeyTransfer) -> _Copy:
         async with source.open(entry, (0, 0)) as content:
             headers = dict(content.headers)
@@ -211,9 +263,9 @@ class RemoteDestination:
         return _Copy(source, entry, transfer, key, headers, tags, bool(self._has_tags))
 
     @staticmethod
-    def _has_content(copy: _Copy, head: Head) -> bool:
+    def _has_content(entry: Entry, head: Head) -> bool:
         etags = (head.etag, head.headers.get(SOURCE_ETAG))
-        return head.size == copy.entry.size and copy.entry.etag in etags
+        return head.size == entry.size and entry.etag in etags
 
     async def _sync_tags(self, copy: _Copy) -> bool:
         """Make the tags equal if the server has tags. Return whether they differed."""
@@ -295,6 +347,6 @@ class RemoteDestination:
         except errors.Missing:
             # An earlier attempt may have succeeded although its response was lost.
             head = await self._head(copy.key)
-            if head is None or not self._has_content(copy, head):
+            if head is None or not self._has_content(copy.entry, head):
                 raise
             return head.etag

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -29,6 +29,7 @@ from garage_lite.web.transfer.mirror.bandwidth import Limit, Pacer
 from garage_lite.web.transfer.mirror.checks import check_writing, prepare_bucket, refuse_wiping
 from garage_lite.web.transfer.mirror.destination import RemoteDestination
 from garage_lite.web.transfer.mirror.record import Record, Run, Settings
+from garage_lite.web.transfer.mirror.review import Review
 from garage_lite.web.transfer.mirror.source import LocalSource
 from garage_lite.web.transfer.mirror.uploads import Uploads
 
@@ -58,6 +59,9 @@ class MirrorServices:
     nodes: Callable[[], Collection[NodeId]]
     """Returns the nodes of this cluster."""
     minute_of_day: Callable[[int], int]
+    doubt: Callable[[], Awaitable[str | None]]
+    """Returns why objects may be missing or outdated here, and what to do. While it does, nothing
+    is deleted at the destination, and no copy is replaced with an older object."""
     limits: Sequence[Limit] = ()
     """The node's bandwidth limits."""
 
@@ -271,7 +275,7 @@ class Mirrors:
         mirror.estimate, mirror.run_again = Estimate(), False
         try:
             async with in_background(self._estimate(mirror.estimate, run.report)):
-                await self._copy(record, run.report)
+                await self._copy(record, run)
         except (TransferError, GarageLiteError) as error:
             run.error = str(error)
         except Exception as error:
@@ -279,9 +283,11 @@ class Mirrors:
             run.error = f"An internal error occurred ({type(error).__name__}). See the node's log."
         finally:
             mirror.run = None
+        counts = run.report.sum()
+        if run.error is not None and record.settings.delete and not counts.deleted:
+            run.error += " Nothing was deleted at the destination."
         record.end_run(run, self.now_ms())
         record.requested = mirror.run_again
-        counts = run.report.sum()
         if run.error is not None:
             log.warning("Mirror %s failed: %s", name, run.error)
         elif counts.copied or counts.deleted:
@@ -296,8 +302,8 @@ class Mirrors:
             estimate.update(report, self._clock.monotonic_us() // 1000)
             await asyncio.sleep(1)
 
-    async def _copy(self, record: Record, report: Report) -> None:
-        services, settings = self._services, record.settings
+    async def _copy(self, record: Record, run: Run) -> None:
+        services, settings, report = self._services, record.settings, run.report
         source = self._source(settings)
         pacer = Pacer([(partial(self._rate, record), TokenBucket()), *services.limits])
         async with S3Client(settings.endpoint, self._clock, backoff=RUN_BACKOFF) as client:
@@ -306,10 +312,13 @@ class Mirrors:
             await count_source(source, report, settings.name)
             if await prepare_bucket(client, settings, services.catalog, services.nodes()):
                 report.add_note(settings.name, "", "The remote bucket was missing and was created.")
-            destination = RemoteDestination(client, record, uploads, pacer)
-            options = RunOptions(CONCURRENCY, settings.delete)
-            await copy_bucket(source, destination, report, settings.name, options, Retrier(report))
+            destination = RemoteDestination(client, record, uploads, pacer, services.doubt)
+            options = RunOptions(CONCURRENCY, destination.note_extra if settings.delete else None)
+            retry = Retrier(report)
+            await copy_bucket(source, destination, report, settings.name, options, retry)
             await uploads.abort_all()
+            if destination.needs_review:
+                await Review(source, destination, settings, run, retry, CONCURRENCY).run()
 
     def _source(self, settings: Settings) -> LocalSource:
         bucket = BucketId(bytes.fromhex(settings.bucket_id))
