@@ -84,6 +84,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/test_mirror.py",
         "tests/web/transfer/importing/test_nodes.py",
         "tests/web/https/test_pebble.py",
+        "tests/release/test_stored_features.py",
         "tests/release/test_update_trial.py",
         "tests/updates/test_update.py",
         "tests/updates/test_console.py::test_it_takes_a_signed_file_and_the_password",
