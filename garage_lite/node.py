@@ -42,6 +42,7 @@ from garage_lite.core.disk.block.directories import reclaim_directories
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -122,6 +123,7 @@ class Node:
     platform: Platform
     cluster: Cluster
     metadata: MetadataStore
+    losses: LossRecord
     tables: TableCoordinator
     state: NodeState
     storage: Storage
@@ -159,6 +161,7 @@ async def running_node(
     async with contextlib.AsyncExitStack() as stop:
         metadata = await _open_metadata(config, platform, log_file_bytes)
         stop.push_async_callback(metadata.close)
+        losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_us() // 1000)
         replica = Replica(metadata)
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
@@ -196,7 +199,7 @@ async def running_node(
         )
         stop.push_async_callback(sync.stop)
         yield await _start_services(
-            stop, config, key, platform, state, blocks, k2v, sync, gossip, features
+            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, losses
         )
 
 
@@ -211,6 +214,7 @@ async def _start_services(
     sync: AntiEntropy,
     gossip: LayoutGossip,
     features: FeatureGate,
+    losses: LossRecord,
 ) -> Node:
     """Create the layers above replication, then start the workers and connect to the peers."""
     clock, entropy = platform.clock, platform.entropy
@@ -243,6 +247,7 @@ async def _start_services(
         platform=platform,
         cluster=sync.cluster,
         metadata=metadata,
+        losses=losses,
         tables=tables,
         state=state,
         storage=storage,

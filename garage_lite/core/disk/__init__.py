@@ -4,6 +4,7 @@ peers or clients.
     replica      applies table changes to the metadata store as durable records
     range_reads  this replica's responses to range reads and listings
     growth       which writes a node without space still accepts
+    losses       the file that records unaccepted losses
     fs           file system primitives and Linux system information
     lsm          the metadata store: file I/O and background work of the LSM tree
     block        the data directories, and blocks that have a file each
