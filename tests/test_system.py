@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import platform
 import resource
+from types import SimpleNamespace
 
 import pytest
 
-from garage_lite.core.limits import MEMORY_KEPT
+from garage_lite.core.limits import MEMORY_GARBAGE, MEMORY_KEPT
 from garage_lite.server import main as server_main
 from garage_lite.system import (
     SystemEntropy,
@@ -49,6 +50,27 @@ async def test_a_node_gives_back_once_there_is_much(monkeypatch: pytest.MonkeyPa
         used += 1
         async with asyncio.timeout(5):
             await given.wait()
+
+
+async def test_garbage_is_collected_whenever_memory_has_grown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    live, garbage, collections = MEMORY_KEPT + MIB, 0, 0
+
+    def collect() -> None:
+        nonlocal garbage, collections
+        garbage, collections = 0, collections + 1
+
+    monkeypatch.setattr(server_main, "HEAP_SECONDS", 0.001)
+    monkeypatch.setattr(server_main, "anonymous_bytes", lambda: live + garbage)
+    monkeypatch.setattr(server_main, "gc", SimpleNamespace(collect=collect))
+    async with server_main._bounded_heap(), asyncio.timeout(30):
+        for expected in (1, 2, 3):
+            garbage = MEMORY_GARBAGE + 1
+            while garbage:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+            await asyncio.sleep(0.05)
+            assert collections == expected, "memory that is in use causes no more collections"
 
 
 def test_more_files_may_be_open_than_a_shell_gives() -> None:

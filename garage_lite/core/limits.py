@@ -149,6 +149,8 @@ CLUSTER_KEYS_HELD_MAX: Final = 1024
 MEMORY_BYTES: Final = 128 * MIB
 MEMORY_KEPT: Final = 88 * MIB
 """Memory use above which the allocator returns freed memory to the operating system."""
+MEMORY_GARBAGE: Final = 8 * MIB
+"""Growth above MEMORY_KEPT after which unreachable reference cycles are collected at once."""
 MEMORY_BASE: Final = 38 * MIB
 """The interpreter, libraries and server. An idle cluster node uses 37 MiB."""
 MEMORY_BODY_BUFFERS: Final = 20 * MIB

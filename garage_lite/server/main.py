@@ -28,7 +28,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
-from garage_lite.core.limits import KIB, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
+from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
 from garage_lite.core.net.mesh.local_node import PING_TIMEOUT_SECONDS, MeshSettings
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -72,7 +72,9 @@ log = logging.getLogger("garage_lite.server")
 RECEIVE_BYTES: Final = 64 * KIB
 TLS_RECEIVE_BYTES: Final = 32 * KIB
 """Two TLS records. Every new connection gets a buffer of this size."""
-HEAP_SECONDS: Final = 5.0
+HEAP_SECONDS: Final = 0.2
+"""How often memory use is measured. A gigabit link delivers 25 MB in this time."""
+TRIM_SECONDS: Final = 5.0
 COLLECT_SECONDS: Final = 60.0
 STOP_SECONDS_MAX: Final = 9.5
 """Maximum time from the stop signal to process exit."""
@@ -271,20 +273,30 @@ async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[No
 async def _bounded_heap() -> AsyncIterator[None]:
     """Return freed memory to the system whenever memory use exceeds MEMORY_KEPT.
 
-    If that is not enough, run the cyclic garbage collector, which pauses all threads.
+    If that is not enough, run the cyclic garbage collector, which pauses all threads. Its own
+    schedule counts objects, but each failed request may leave a few megabytes in a cycle. Both
+    steps are repeated at long intervals, or as soon as memory has grown by MEMORY_GARBAGE.
     """
 
     async def refresh() -> None:
         loop = asyncio.get_running_loop()
-        collect_at = 0.0
+        trim_at = collect_at = 0.0
+        ceiling = MEMORY_KEPT
         while True:
             await asyncio.sleep(HEAP_SECONDS)
-            if anonymous_bytes() <= MEMORY_KEPT:
+            used = anonymous_bytes()
+            if used <= MEMORY_KEPT:
+                ceiling = min(ceiling, MEMORY_KEPT + MEMORY_GARBAGE)
+            if used <= MEMORY_KEPT or (used <= ceiling and loop.time() < trim_at):
                 continue
             await asyncio.to_thread(give_back_free_memory)
-            if anonymous_bytes() > MEMORY_KEPT and loop.time() >= collect_at:
+            trim_at = loop.time() + TRIM_SECONDS
+            used = anonymous_bytes()
+            if used > ceiling or (used > MEMORY_KEPT and loop.time() >= collect_at):
                 gc.collect()
+                await asyncio.to_thread(give_back_free_memory)
                 collect_at = loop.time() + COLLECT_SECONDS
+                ceiling = max(anonymous_bytes() + MEMORY_GARBAGE, MEMORY_KEPT)
 
     async with in_background(refresh()):
         yield

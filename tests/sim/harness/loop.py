@@ -121,6 +121,22 @@ class _Task(asyncio.Task[T]):
         return self.number
 
 
+def _outcome(func: Callable[..., T], args: Any) -> tuple[T | None, Exception | None]:
+    try:
+        return func(*args), None
+    except Exception as error:
+        return None, error
+
+
+def _deliver(future: asyncio.Future[Any], result: Any, error: Exception | None) -> None:
+    if future.done():
+        return
+    if error is None:
+        future.set_result(result)
+    else:
+        future.set_exception(error)
+
+
 class SimLoop(asyncio.BaseEventLoop):
     """The event loop described in the module docstring. `time()` is in virtual seconds from 0."""
 
@@ -237,22 +253,9 @@ class SimLoop(asyncio.BaseEventLoop):
         self._free_at[executor] = self._now + seconds
 
     def _run_job(self, future: asyncio.Future[T], func: Callable[..., T], args: Any) -> None:
-        deliver: Callable[[], None]
-        try:
-            result = func(*args)
-        except Exception as error:
-            failure = error
-
-            def deliver() -> None:
-                if not future.done():
-                    future.set_exception(failure)
-        else:
-
-            def deliver() -> None:
-                if not future.done():
-                    future.set_result(result)
-
-        self.call_later(self.random.uniform(1e-6, 5e-4), deliver)
+        result, error = _outcome(func, args)
+        self.call_later(self.random.uniform(1e-6, 5e-4), _deliver, future, result, error)
+        del future, error  # the error refers to this frame, as it does in `ThreadPool`
 
     def _process_events(self, event_list: list[Any]) -> None:
         pass

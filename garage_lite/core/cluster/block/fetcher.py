@@ -146,6 +146,7 @@ class BlockFetcher:
                     error = one.task.exception()
                     if error is None:
                         return one.task.result()
+                    one.cancel()
                     if not isinstance(error, Exception):
                         raise error
                     failures.append(error)
@@ -153,11 +154,11 @@ class BlockFetcher:
                 if any(one.has_begun for one in running):
                     for one in [one for one in running if not one.has_begun]:
                         running.remove(one)
-                        one.task.cancel()
+                        one.cancel()
                         queue.append(one.node)
         finally:
             for one in running:
-                one.task.cancel()
+                one.cancel()
         raise _fetch_error(block, [*failures, *self._unreachable_errors(block)])
 
     def _untried_peers(self, tried: set[NodeId]) -> deque[NodeId]:
@@ -245,11 +246,12 @@ class BlockFetcher:
                     extend_deadline(deadline, stall)
         except TimeoutError as error:
             raise Unavailable("the node stopped sending the block") from error
-        if left or pieces[0][:1] not in (b"\0", b"\1"):
-            raise BlockCorrupt("the node sent what is no block")
-        compressed = pieces[0][:1] == b"\1"
-        pieces[0] = pieces[0][1:]
-        return StoredBlock(compressed, pieces)
+        else:
+            if left or pieces[0][:1] not in (b"\0", b"\1"):
+                raise BlockCorrupt("the node sent what is no block")
+            return StoredBlock(pieces[0][:1] == b"\1", [pieces[0][1:], *pieces[1:]])
+        finally:
+            pieces.clear()  # an error keeps this frame until the garbage collector runs
 
 
 class _Attempt:
@@ -267,6 +269,12 @@ class _Attempt:
         if not self.has_begun:
             self.has_begun, self.begun_us = True, now_us
             self._progress.set()
+
+    def cancel(self) -> None:
+        """End the request, if it is running, and drop its task. The task's error refers to this
+        object through its frames, and such a cycle would keep the block in memory."""
+        self.task.cancel()
+        del self.task
 
 
 async def _wait_for_progress(progress: asyncio.Event, seconds: float | None) -> bool:

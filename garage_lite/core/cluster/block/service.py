@@ -360,6 +360,8 @@ async def _run_to_completion(work: Coroutine[Any, Any, None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
             log.warning("a block of a cancelled request was not stored: %s", error)
         raise
+    finally:
+        del task  # with its error, it would keep this frame and the block in a cycle
 
 
 def _stall_seconds(background: bool) -> float:

@@ -65,6 +65,10 @@ async def wait_for_job(future: asyncio.Future[T], what: str) -> T:
         raise
     except OSError as error:
         raise storage_error(error, what) from error
+    finally:
+        # The job's error refers to this frame and its callers, which may hold blocks. With the
+        # future they would form a cycle, and stay in memory until the garbage collector runs.
+        del future
 
 
 async def _wait_until_done(future: asyncio.Future[T]) -> None:

@@ -35,6 +35,7 @@ from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
 from garage_lite.core.disk.pack.blocking_io import PackIo
+from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Buffer, Entropy, File, OpenMode
@@ -156,14 +157,7 @@ class PackAppender:
     # --- in the thread job
 
     def _run(self, jobs: Sequence[_Job]) -> list[Exception | None]:
-        errors: list[Exception | None] = []
-        for job in jobs:
-            try:
-                job.run()
-            except Exception as error:  # it is raised to this job's writer alone
-                errors.append(error)
-            else:
-                errors.append(None)
+        errors = [_error_of(job.run) for job in jobs]
         if any(job.sync for job in jobs):
             packs, self._unsynced = self._unsynced, []
             durable = self._fsync or any(job.durable for job in jobs)
@@ -293,6 +287,21 @@ class PackAppender:
             self._cached_bytes -= length
             with suppress(OSError):  # only a hint, and the pack may have been removed
                 self._files.uncache(path, offset, length)
+
+
+def _error_of(run: Callable[[], None]) -> Exception | None:
+    """Run a job, and return the error to raise to its writer alone.
+
+    The traceback is dropped from the errors that a disk causes. It would keep the blocks of all
+    jobs in a reference cycle.
+    """
+    try:
+        run()
+    except (OSError, NodeError) as error:
+        return error.with_traceback(None)
+    except Exception as error:
+        return error
+    return None
 
 
 def _cut_back(file: File, size: int) -> bool:

@@ -292,7 +292,10 @@ class PackedBlocks(BlockFiles):
             except BlockMissing as missing:
                 if self.index.location(block) == at:
                     self._check_indexed()
-                    raise (failure or missing) from (failure or missing).__cause__
+                    try:
+                        raise (failure or missing) from (failure or missing).__cause__
+                    finally:
+                        del failure  # it would keep the callers and their blocks in a cycle
         raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
     async def _quarantine(self, copy: BlockCopy) -> bool:

@@ -302,6 +302,8 @@ class Session:
         except BaseException as error:
             self._end(call_id, cancel=isinstance(error, asyncio.CancelledError))
             raise
+        finally:
+            del response  # with its error, it would keep this frame and `stream` in a cycle
         if reply.stream is None:
             self._end(call_id)
         return reply
@@ -507,6 +509,7 @@ class Session:
             call.task.cancel()
         if call.sending is not None:
             call.sending.cancel()
+        call.task = call.sending = None  # a cancelled task refers to its frames, and they to `call`
         if call.stream is not None:
             call.stream.end(error)
         if is_own and (cancel or self._outbox.has_unsent(call_id)):
