@@ -65,6 +65,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "power-cuts": (
         "tests/durability",
+        "tests/server/test_doctor.py::test_every_block_of_every_sstable_can_be_lost",
         "tests/backup/test_power_cuts.py",
         "tests/core/disk/pack/test_crashes.py",
         "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged",

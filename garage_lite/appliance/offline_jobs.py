@@ -170,14 +170,14 @@ class JobRunner:
             result = doctor.examine_node(node, with_repair=True)
         damage = [each for each in result.findings.reported if each.severity is Severity.DAMAGE]
         lines = [f"{each.check}: {each.where}: {each.text}" for each in damage]
-        job.details = [*lines[:_DETAILS_MAX], *result.warnings, *result.repairs]
+        job.details = [*result.lost, *lines][:_DETAILS_MAX] + result.warnings + result.repairs
         for line in job.details:
             log.warning("Repair: %r", line)
-        checks = {each.check for each in damage}
-        fixed = checks - doctor.MANUAL_CHECKS - {doctor.CLUSTER_KEY_CHECK}
+        checks = result.damaged_checks
+        fixed = checks - doctor.MANUAL_CHECKS - {doctor.CLUSTER_KEY_CHECK, doctor.LAYOUT_CHECK}
         if fixed:
             job.results.append("repaired")
-        if fixed - doctor.LOSSLESS_CHECKS:
+        if result.has_lost_data or (result.open_losses and not result.has_other_copies):
             job.results.append("other_copies" if result.has_other_copies else "no_copies")
         if checks - fixed:
             job.results.append("unrepairable")

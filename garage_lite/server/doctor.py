@@ -2,48 +2,69 @@
 
 This module knows where a node stores its files, and the checks themselves are in `core`. It prints
 nothing: the `doctor` command and the appliance's console show the result.
+
+A repair never removes a block and never queues one for removal. The metadata may be damaged or
+older than the blocks, so a missing reference proves nothing.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
-from garage_lite.core.block.markers import DataDirectory, KnownDirectory, decode_remembered
+from garage_lite.core.block.markers import (
+    DataDirectory,
+    KnownDirectory,
+    decode_remembered,
+    encode_remembered,
+)
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
-from garage_lite.core.block.resync import entry_key, resync_rows
-from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
-from garage_lite.core.disk.block.doctor import BlockCheck
+from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
+from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
-from garage_lite.core.disk.lsm.repair import repair
+from garage_lite.core.disk.lsm.repair import NewRows, repair
 from garage_lite.core.disk.pack.doctor import INDEX_CHECK, PackCheck
 from garage_lite.core.errors import DataDirError, NodeError, StorageFailed
-from garage_lite.core.findings import Findings
+from garage_lite.core.findings import Finding, Findings, Severity
+from garage_lite.core.health.losses import Loss, LossKind, with_loss, without
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.takeover import is_alone
+from garage_lite.core.lsm.manifest import FORMAT, Range
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.keyring.key_file import load_cluster_keys
 from garage_lite.core.store.keyring.records import stored_records
-from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
+from garage_lite.core.table.doctor import (
+    DERIVED_CHECK,
+    REFERENCE_CHECK,
+    AddRows,
+    BlockPresence,
+    RowCheckResult,
+    check_rows,
+    tombstone_queue_rows,
+)
+from garage_lite.core.table.lost_ranges import describe_range, touches
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.plurals import format_count
 from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
 
-_REPAIR_ROWS_MAX: Final = 200_000
-"""Maximum number of rows that one repair writes. They are all held in memory."""
 CLUSTER_KEY_CHECK: Final = "cluster key"
 MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node state", "clock"})
 """The checks whose findings `--repair` does not fix."""
-LOSSLESS_CHECKS: Final = frozenset({"counter", INDEX_CHECK})
+LOSSLESS_CHECKS: Final = frozenset({"counter", INDEX_CHECK, REFERENCE_CHECK, DERIVED_CHECK})
 """The checks whose findings `--repair` fixes completely."""
+FILE_CHECKS: Final = frozenset({"manifest", "segment", "log"})
+"""The checks of the metadata's files. `DoctorResult.lost` says whether their findings cost rows."""
+LAYOUT_CHECK: Final = "layout"
+_DIRECTORIES_STATE: Final = "state/data_directories"
 
 
 @dataclass
@@ -74,6 +95,23 @@ class DoctorResult:
     facts: dict[str, Any] = field(default_factory=dict)
     has_other_copies: bool = False
     """Whether the layout keeps copies of all data on other nodes."""
+    lost: list[str] = field(default_factory=list)
+    """Descriptions of the rows that this run found lost, and that can't be rebuilt."""
+    unreadable: list[str] = field(default_factory=list)
+    """The first objects that are listed, but that this node cannot read."""
+    unreadable_count: int = 0
+    open_losses: Sequence[Loss] = ()
+    """The recorded losses that the owner has not accepted yet."""
+
+    @property
+    def damaged_checks(self) -> set[str]:
+        return {check for check, kind in self.findings.counts if kind == Severity.DAMAGE.value}
+
+    @property
+    def has_lost_data(self) -> bool:
+        """Whether something is missing that only another node or a backup can supply."""
+        harmless = MANUAL_CHECKS | LOSSLESS_CHECKS | FILE_CHECKS | {CLUSTER_KEY_CHECK, LAYOUT_CHECK}
+        return bool(self.lost or self.damaged_checks - harmless)
 
 
 def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
@@ -85,18 +123,16 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     result = DoctorResult()
     refuse_unfinished_restore(offline_node.files, offline_node.metadata_dir)
     _check_modes(offline_node, result.findings)
-    found = _examine_metadata(offline_node, result.findings)
-    result.warnings = found.warnings
-    try:
+    with closing(_examine_metadata(offline_node, result.findings)) as found:
+        result.warnings = found.warnings
+        check = partial(_check_contents, offline_node, result, found.lost_ranges())
         if with_repair:
-            done = repair(found)
-            if done:  # run the remaining checks on the repaired metadata
-                result.repairs += done
-                found.close()
-                found = _examine_metadata(offline_node, Findings())
-        _check_contents(offline_node, found, result, with_repair)
-    finally:
-        found.close()
+            done = repair(found, check)
+            result.repairs += done
+        else:
+            check(found, None)
+    losses = read_losses(offline_node.files, offline_node.metadata_dir)
+    result.open_losses = without(losses, {LossKind.REPAIRED})
     return result
 
 
@@ -110,19 +146,19 @@ def _examine_metadata(offline_node: OfflineNode, findings: Findings) -> Examined
 
 def _check_key(
     offline_node: OfflineNode, found: ExaminedStore, findings: Findings
-) -> NodeId | None:
-    """Check that the node can start with its key. Return its id if it is a single node."""
+) -> tuple[NodeId | None, bool]:
+    """Check that the node can start with its key. Return its id, and whether it is alone."""
     directory = offline_node.metadata_dir
     path = f"{directory}/{SECRET_NAME}"
     try:
         key = load_node_key(offline_node.files, directory)
     except (DataDirError, OSError) as error:
         findings.damage("node key", path, str(error))
-        return None
+        return None, False
     owner, row = (_state(found, name, Findings()) for name in ("state/owner", "cluster layout"))
     try:
         is_single = bool(owner and row and is_alone(LayoutHistory.decode(row), NodeId(owner)))
-    except StorageFailed:  # `_ownership` reports it
+    except StorageFailed:  # `_layout` reports it
         is_single = False
     if is_single and (key is None or key.node != owner):
         text = "the node key for this metadata is missing; a single node continues under a new id"
@@ -132,7 +168,7 @@ def _check_key(
         findings.damage("node key", path, text)
     elif owner and owner != key.node:
         findings.damage("node key", path, foreign_metadata(directory, owner, key.node).message)
-    return key.node if key is not None and is_single else None
+    return None if key is None else key.node, is_single
 
 
 def _check_cluster_keys(
@@ -177,32 +213,26 @@ def _check_modes(offline_node: OfflineNode, findings: Findings) -> None:
 
 
 def _check_contents(
-    offline_node: OfflineNode, found: ExaminedStore, result: DoctorResult, with_repair: bool
+    offline_node: OfflineNode,
+    result: DoctorResult,
+    lost_ranges: Sequence[Range],
+    found: ExaminedStore,
+    new: NewRows | None,
 ) -> None:
+    """Check the blocks and the rows. With `new`, repair them and record what is lost."""
     findings = result.findings
-    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings)
-    remembered = _remembered(found, findings)
-    blocks.check_markers(remembered, _check_key(offline_node, found, findings))
-
-    def report_progress(count: int) -> None:
-        if count % 100 == 0:
-            offline_node.progress(f"Checking block files: {count}")
-
-    needed = partial(_is_needed, found)
-    to_resync = blocks.walk(needed, offline_node.verify, report_progress)
-    packs = PackCheck(found, offline_node.data_dirs, needed, findings)
-    to_resync += packs.walk(
-        offline_node.verify, lambda count: offline_node.progress(f"Checking packs: {count}")
-    )
-    if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
-        findings.damage("log", found.directory, "there are block files, but all rows are missing")
+    add: AddRows = (lambda rows: None) if new is None else new.add
+    blocks, packs = _check_blocks(offline_node, found, findings, add)
     offline_node.progress("Checking the rows")
-    owns = _ownership(found, findings)
-    result.has_other_copies = _has_other_copies(found)
+    history, owner = _layout(found, findings), _state(found, "state/owner", findings)
+    lookup = None if history is None else Lookup(history, Consistency.CONSISTENT)
+    has_peers = lookup is not None and len(lookup.nodes) > 1
+    if history is not None:
+        result.has_other_copies = min(history.current.copies, history.current.data_copies) > 1
     _check_cluster_keys(offline_node, found, findings, result.has_other_copies)
 
     def place_of_block(block: BlockHash) -> BlockPresence:
-        if not owns(block):
+        if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):
             return BlockPresence.ELSEWHERE
         if packs.has(block) or blocks.has(block) or packs.find(block):
             return BlockPresence.HERE
@@ -210,7 +240,11 @@ def _check_contents(
         return BlockPresence.CORRUPT if is_corrupt else BlockPresence.MISSING
 
     now_us = offline_node.clock.now_us()
-    checked = check_rows(found, place_of_block, now_us, findings)
+    checked = check_rows(found, place_of_block, now_us, findings, add, has_peers=has_peers)
+    if history is None and any(touches(*each, Table.NODE) for each in lost_ranges):
+        findings.damage(LAYOUT_CHECK, found.directory, "the cluster layout is lost")
+    result.lost = _describe_losses(found, lost_ranges, checked)
+    result.unreadable, result.unreadable_count = checked.unreadable, checked.unreadable_count
     result.facts = {
         "storeId": found.manifest.store_id.hex(),
         "sequence": found.sequence,
@@ -222,97 +256,125 @@ def _check_contents(
         "verifiedBytes": blocks.verified_bytes + packs.verified_bytes,
         "newestStamp": checked.newest_stamp,
     }
-    if with_repair:
-        offline_node.progress("Repairing")
-        result.repairs += _repair_contents(found, blocks, packs, checked, to_resync, now_us)
+    if new is None:
+        return
+    offline_node.progress("Repairing")
+    result.repairs += [f"{what}: {count}" for what, count in checked.corrected.items()]
+    if found.lost and any(touches(*each, Table.TOMBSTONE) for each in lost_ranges):
+        new.add(tombstone_queue_rows(found, now_us))
+    for row in packs.repair_rows():
+        new.add([row])
+        new.format = FORMAT
+    result.repairs += [*packs.describe_repair(), *blocks.quarantine()]
+    # This node cannot rebuild the references of objects whose rows are on other nodes.
+    new.replace_all_lost = not (result.lost or has_peers)
+    new.flush()
+    _record_loss(offline_node, found, result, is_rebuilt=new.replace_all_lost)
 
 
-def _repair_contents(
-    found: ExaminedStore,
-    blocks: BlockCheck,
-    packs: PackCheck,
-    checked: RowCheckResult,
-    to_resync: Sequence[BlockHash],
-    now_us: int,
+def _check_blocks(
+    offline_node: OfflineNode, found: ExaminedStore, findings: Findings, add: AddRows
+) -> tuple[BlockCheck, PackCheck]:
+    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings)
+    remembered = _remembered(found, findings)
+    node, is_single = _check_key(offline_node, found, findings)
+    if node is not None and found.losses:
+        own = blocks.own_directories(node)
+        if not own.keys() <= remembered.keys():
+            findings.damage(DERIVED_CHECK, found.directory, "the list of data directories is lost")
+            remembered |= own
+            add([(_state_row(_DIRECTORIES_STATE), encode_remembered(remembered))])
+    blocks.check_markers(remembered, node if is_single else None)
+
+    def report_progress(count: int) -> None:
+        if count % 100 == 0:
+            offline_node.progress(f"Checking block files: {count}")
+
+    blocks.walk(offline_node.verify, report_progress)
+    packs = PackCheck(found, offline_node.data_dirs, partial(_is_referenced, found), findings)
+    packs.walk(offline_node.verify, lambda count: offline_node.progress(f"Checking packs: {count}"))
+    if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
+        findings.damage("row", found.directory, "there are block files, but all rows are missing")
+    if max(len(blocks.corrupt), len(packs.bad)) >= CORRUPT_MAX:
+        text = f"one run handles {CORRUPT_MAX} unusable blocks: repeat the repair for the others"
+        findings.damage("block file", offline_node.data_dirs[0].path, text)
+    return blocks, packs
+
+
+def _describe_losses(
+    found: ExaminedStore, lost_ranges: Sequence[Range], checked: RowCheckResult
 ) -> list[str]:
-    """Queue missing, corrupt and unreferenced blocks for resync, and correct the pack index and
-    the counters."""
+    """Describe what the damage to the metadata's files has cost, once all else is rebuilt."""
+    lines = [*found.damage, *found.possible_losses]
+    if found.lost:
+        ranges = [line for r in lost_ranges for line in describe_range(*r, checked.bucket_name)]
+        lines += dict.fromkeys(ranges)
+    if found.losses and checked.vanished_count:
+        lines.insert(0, f"{format_count(checked.vanished_count, 'object')} no longer listed")
+    if found.losses and checked.unreadable_count:
+        lines.insert(0, f"{format_count(checked.unreadable_count, 'object')} listed but unreadable")
+    return lines
+
+
+def _record_loss(
+    offline_node: OfflineNode, found: ExaminedStore, result: DoctorResult, *, is_rebuilt: bool
+) -> None:
+    """Leave the outcome for the running node to report, before the repair takes effect."""
+    files, directory = offline_node.files, offline_node.metadata_dir
+    now_ms = offline_node.clock.now_us() // 1000
+    # An older release repaired without rebuilding references, and recorded no loss.
+    was_repaired = bool(found.manifest.damage) or REFERENCE_CHECK in result.damaged_checks
+    if (found.losses and not is_rebuilt) or (was_repaired and result.unreadable):
+        details = (*result.lost, *found.manifest.damage, *found.losses)
+        names, count = tuple(result.unreadable), result.unreadable_count
+        loss = Loss(LossKind.ROWS_LOST, now_ms, details, names, count)
+    elif damaged := [each for each in result.findings.reported if _is_file_damage(each)]:
+        loss = Loss(LossKind.REPAIRED, now_ms, tuple(f"{f.where}: {f.text}" for f in damaged))
+    else:
+        return
+    before, ended = read_losses(files, directory, now_ms), {LossKind.DAMAGED_METADATA}
+    if with_loss(without(before, ended), loss) != before:
+        record_loss(files, directory, loss, ended)
+
+
+def _is_file_damage(finding: Finding) -> bool:
+    return finding.severity is Severity.DAMAGE and finding.check in FILE_CHECKS
+
+
+def _is_referenced(found: ExaminedStore, block: BlockHash) -> bool:
+    """Return whether a block has a live reference, or True if that is unknown."""
     try:
-        done = blocks.quarantine()
-    except OSError as error:
-        raise StorageFailed(f"a corrupt block could not be quarantined: {error}") from error
-    queued = [
-        block for block in dict.fromkeys([*checked.wanted, *to_resync]) if not _queued(found, block)
-    ][: _REPAIR_ROWS_MAX // 2]
-    rows = [row for block in queued for row in resync_rows(block, now_us)]
-    if queued:
-        done.append(
-            f"{format_count(len(queued), 'block')} queued to be fetched, checked or removed"
-        )
-    if checked.counters:
-        done.append(
-            f"the counters of {format_count(len(checked.counters), 'bucket')} were corrected"
-        )
-    written = repair(found, [*rows, *checked.counters], packs.repair_rows())
-    return [*done, *packs.describe_repair(), *written]
-
-
-def _queued(found: ExaminedStore, block: BlockHash) -> bool:
-    try:
-        return found.get(entry_key(block)) is not None
-    except StorageFailed:
-        return False
-
-
-def _is_needed(found: ExaminedStore, block: BlockHash) -> bool:
-    """Return whether a block is referenced or already queued for resync. Return True if that is
-    unknown."""
-    try:
-        refs = found.with_prefix(block_refs_prefix(block))
-        return live_count(refs) > 0 or found.get(entry_key(block)) is not None
+        return live_count(found.with_prefix(block_refs_prefix(block))) > 0
     except StorageFailed:
         return True
 
 
+def _state_row(name: str) -> bytes:
+    return local_row(Table.NODE, name.encode())
+
+
 def _state(found: ExaminedStore, name: str, findings: Findings) -> bytes | None:
-    key = local_row(Table.NODE, name.encode())
     try:
-        return found.get(key)
+        return found.get(_state_row(name))
     except StorageFailed:
-        findings.damage("node state", name, "it can't be read")
+        findings.note("node state", name, "it is in a damaged segment")
         return None
 
 
 def _remembered(found: ExaminedStore, findings: Findings) -> dict[bytes, KnownDirectory]:
     try:
-        return decode_remembered(_state(found, "state/data_directories", findings))
+        return decode_remembered(_state(found, _DIRECTORIES_STATE, findings))
     except (NodeError, ValueError, TypeError):
         findings.damage("node state", "data_directories", "it can't be read")
         return {}
 
 
-def _has_other_copies(found: ExaminedStore) -> bool:
+def _layout(found: ExaminedStore, findings: Findings) -> LayoutHistory | None:
+    """Return the layout, or None if none was applied or it is lost."""
+    stored = _state(found, "cluster layout", findings)
     try:
-        stored = found.get(LAYOUT_ROW)
-        current = LayoutHistory.decode(stored).current if stored else None
-    except StorageFailed:
-        return False  # `_ownership` has reported this
-    return current is not None and current.ready and min(current.copies, current.data_copies) > 1
-
-
-def _ownership(found: ExaminedStore, findings: Findings) -> Callable[[BlockHash], bool]:
-    """Return a predicate for whether the active layouts assign a block to this node.
-
-    Without a layout, the node owns every block.
-    """
-    try:
-        stored = found.get(LAYOUT_ROW)
-        node = _state(found, "state/owner", findings)
-        if not stored or not node:
-            return lambda block: True
-        lookup = Lookup(LayoutHistory.decode(stored), Consistency.CONSISTENT)
+        history = LayoutHistory.decode(stored) if stored else None
     except StorageFailed as error:
         findings.damage("node state", "cluster layout", f"it can't be read: {error.message}")
-        return lambda block: True
-    here = NodeId(node)
-    return lambda block: not lookup.ready or lookup.holds(here, partition_of(block), data=True)
+        return None
+    return history if history is not None and history.current.ready else None

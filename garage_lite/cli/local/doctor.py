@@ -25,7 +25,7 @@ from garage_lite.core.findings import Severity
 from garage_lite.core.text.plurals import format_count
 from garage_lite.server.doctor import (
     CLUSTER_KEY_CHECK,
-    LOSSLESS_CHECKS,
+    LAYOUT_CHECK,
     MANUAL_CHECKS,
     DoctorResult,
     OfflineNode,
@@ -106,6 +106,7 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
         print(f"{severity}: {check}: {count}")
     for done in result.repairs:
         print(f"done: {done}")
+    _print_losses(result)
     rows = sum(result.facts["rows"].values())
     looked = (
         f"{format_count(rows, 'row')} and {format_count(result.facts['blockFiles'], 'block file')}"
@@ -116,13 +117,30 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
         print(f"Sound: {looked}.")
     else:
         print(f"Checked {looked}. {_advice(result, repaired)}")
+    if result.open_losses and not result.has_other_copies:
+        print(
+            "The node reports this loss, and keeps unreferenced blocks and the last complete"
+            " backup, until you run `garage-lite loss accept`."
+        )
     if not verified and result.facts["blockFiles"]:
         print("The contents of the block files were not checked. Add --blocks to check them.")
 
 
+def _print_losses(result: DoctorResult) -> None:
+    """Print what this run found lost, and what earlier ones did."""
+    details = [*result.lost, *(line for loss in result.open_losses for line in loss.details)]
+    for line in list(dict.fromkeys(details))[:_SHOWN_MAX]:
+        print(f"loss: {line}")
+    names = result.unreadable[:_SHOWN_MAX]
+    for name in names:
+        print(f"unreadable here: {name}")
+    if result.unreadable_count > len(names):
+        print(f"unreadable here: {result.unreadable_count - len(names)} more (see --report)")
+
+
 def _advice(result: DoctorResult, repaired: bool) -> str:
     """Say what to do about a node that is not sound."""
-    damaged = {check for check, kind in result.findings.counts if kind == Severity.DAMAGE.value}
+    damaged = result.damaged_checks
     manual = ", ".join(sorted(damaged & MANUAL_CHECKS))
     sentences = ["Repaired what can be repaired." if repaired else "Not sound."]
     if CLUSTER_KEY_CHECK in damaged:
@@ -133,15 +151,25 @@ def _advice(result: DoctorResult, repaired: bool) -> str:
         )
     if manual:
         sentences.append(f"--repair cannot fix these, so fix them before you start: {manual}.")
+    if LAYOUT_CHECK in damaged and repaired:
+        sentences.append(
+            "A member of a cluster gets its layout back from the other nodes. Start a single node,"
+            " and give it a role again with `garage-lite layout assign` and `layout apply`."
+        )
     if damaged <= MANUAL_CHECKS:
         return " ".join(sentences)
     if not repaired:
-        sentences.append("--repair keeps everything readable and quarantines the rest.")
+        sentences.append(
+            "--repair keeps everything readable, rebuilds what it can, and quarantines the rest."
+        )
     elif result.has_other_copies:
         sentences.append("Once started, the node fetches the rest from the other nodes.")
-    if not result.has_other_copies and damaged - MANUAL_CHECKS - LOSSLESS_CHECKS:
+    elif not (result.has_lost_data or result.open_losses):
+        sentences.append("No object was lost.")
+    if not result.has_other_copies and result.has_lost_data:
         sentences.append(
-            "No other node is known to have a copy, so lost data can only come from a backup."
+            "No other node is known to have a copy, so lost data can only come from a backup:"
+            " restore it with `garage-lite backup restore`, or upload the objects again."
         )
     return " ".join(sentences)
 
@@ -166,6 +194,9 @@ def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) ->
             for f in findings.reported
         ],
         "done": result.repairs,
+        "lost": result.lost,
+        "unreadable": result.unreadable,
+        "unreadableCount": result.unreadable_count,
     }
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:

@@ -16,5 +16,7 @@ combine. The package is pure and must not know about disks or the network.
     arrival_times    when recent versions arrived, for the blind writes of older nodes
     tombstones       when a tombstone may be garbage-collected
     metrics          per-table metrics under Garage's table names
-    doctor           offline consistency check of a node's rows
+    doctor           offline consistency check of a node's rows, and the rows that correct them
+    catalog_check    the same for buckets and their names
+    lost_ranges      what an unreadable range of keys may have held
 """

@@ -1,53 +1,61 @@
 """Offline check that a node's rows can be decoded and are consistent with each other.
 
-The check streams through all rows once, in order, and looks up the rows that each one refers to.
-Its findings name the affected bucket and object. It must not know where rows and blocks are stored,
-or what other nodes store; data that is missing here may exist there.
+The check streams through all rows in order, and looks up the rows that each one refers to. Its
+findings name the affected bucket and object. It must not know where rows and blocks are stored, or
+what other nodes store; data that is missing here may exist there.
+
+Versions and parts are the authority, and the check derives the rows that follow from them: block
+references, counters, the deep-version index and the resync queue. Losing a row can also uncover an
+older state of it, such as an unfinished write that has long been committed. The running node would
+delete the data of such a write, so the check settles it in favor of the version.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+import itertools
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
+from garage_lite.core.block.resync import ResyncEntry, due_key, entry_key, resync_rows
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.findings import Findings
+from garage_lite.core.findings import FINDINGS_MAX, Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import (
     ENCRYPTION_OVERHEAD,
     BlockRef,
+    PartEntry,
+    Pending,
+    PendingState,
     decode_page,
     decode_part_list,
 )
-from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, VersionKind
-from garage_lite.core.model.rowkeys import (
-    Table,
-    block_ref_row,
-    bucket_of,
-    counter_row,
-    end_of_page,
-    inline_row,
-    k2v_counter_row,
-    k2v_partition_key_of,
-    k2v_prefix_of,
-    object_name_of,
-    object_prefix_of,
-    pages_prefix,
-    part_lists_prefix,
-    rest_of,
-    table_of,
-)
+from garage_lite.core.model.rowkeys import CascadeKind, Table, bucket_of, table_of
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.table.catalog_check import CatalogCheck
 from garage_lite.core.table.specs import SPECS, TABLE_NAMES
+from garage_lite.core.table.tombstones import is_tombstone_row
+from garage_lite.core.table.triggers import mark_upload_completed
+from garage_lite.core.table.version_history import TOP, has_dependencies
+from garage_lite.core.table.write_batch import WriteBatch
 
-_ALIASES_MAX: Final = 10_000
-"""Maximum number of buckets reported by name. Further buckets are reported by id."""
+REFERENCE_CHECK: Final = "reference"
+DERIVED_CHECK: Final = "derived row"
+WANTED_MAX: Final = 100_000
+"""Maximum number of ids or block hashes that a check holds in memory at a time."""
 _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
 """Nodes reject a new timestamp that is further ahead of their clock than this."""
+_DELETING_CASCADES: Final = (CascadeKind.DATA, CascadeKind.PARTS, CascadeKind.UPLOAD)
+_MALFORMED: Final = (StorageFailed, ValueError, TypeError, LookupError)
+
+Row = tuple[bytes, bytes | None]
+AddRows = Callable[[Iterable[Row]], None]
+"""Receives corrected rows. A value of None deletes its row, and a row may come more than once."""
 
 
 class RowSource(Protocol):
@@ -84,17 +92,16 @@ class RowCheckResult(NamedTuple):
 
     rows: Mapping[str, int]
     """Number of rows by table name."""
-    counters: list[tuple[bytes, bytes]]
-    """Corrected counter rows for the buckets and K2V partition keys whose counters are wrong."""
-    wanted: list[BlockHash]
-    """Blocks that objects need but that are missing or corrupt here, up to WANTED_MAX."""
     newest_stamp: int
     """The newest version timestamp in microseconds, or 0 if there is none."""
-
-
-WANTED_MAX: Final = 100_000
-"""Maximum number of blocks reported for resync. `repair blocks` on the running node finds the
-rest."""
+    corrected: Mapping[str, int]
+    """Number of corrections by description."""
+    unreadable: list[str]
+    """The first objects that have a listed version which this node cannot read, as bucket/key."""
+    unreadable_count: int
+    vanished_count: int
+    """Number of objects that the counters knew of and that have no row any more."""
+    bucket_name: Callable[[bytes], str]
 
 
 def check_rows(
@@ -102,13 +109,53 @@ def check_rows(
     block_presence: Callable[[BlockHash], BlockPresence],
     now_us: int,
     findings: Findings,
+    add: AddRows = lambda rows: None,
+    *,
+    has_peers: bool = False,
 ) -> RowCheckResult:
-    """Check all rows and add every problem to `findings`."""
-    check = _RowChecker(rows, block_presence, findings)
-    for keys, values in rows.scan(b"", None):
-        for key, value in zip(keys, values, strict=True):
-            check.row(key, value)
-    return check.finish(now_us)
+    """Check all rows, add every problem to `findings`, and pass the corrections to `add`.
+
+    With `has_peers`, the rows may lag behind those of other nodes, and the corrections are such
+    that any row of theirs wins a merge.
+    """
+    check = _RowChecker(rows, block_presence, now_us, findings, add, has_peers)
+    for key, value in _scan(rows, None):
+        check.row(key, value)
+    return check.finish()
+
+
+def tombstone_queue_rows(rows: RowSource, now_us: int) -> Iterator[Row]:
+    """Yield the rows that queue every tombstone for collection, for a queue that has lost rows."""
+    batch = WriteBatch(_WriterView(rows), now_us // 1000, single_node=False)
+    for key, value in _scan(rows, None):
+        try:
+            if is_tombstone_row(key, value):
+                batch.queue_tombstone(key)
+                yield batch.rows.popitem()
+        except _MALFORMED:
+            continue  # `check_rows` reports it.
+
+
+def _scan(rows: RowSource, table: Table | None) -> Iterator[tuple[bytes, bytes]]:
+    start, end = (b"", None) if table is None else (bytes((table,)), bytes((table + 1,)))
+    for keys, values in rows.scan(start, end):
+        yield from zip(keys, values, strict=True)
+
+
+class _WriterView:
+    """A `RowSource` as the `View` that triggers read."""
+
+    def __init__(self, rows: RowSource) -> None:
+        self._rows = rows
+
+    def get(self, key: bytes) -> bytes | None:
+        return self._rows.get(key)
+
+    def with_prefix(self, prefix: bytes, most: int | None = None) -> list[tuple[bytes, bytes]]:
+        return self._rows.with_prefix(prefix)[:most]
+
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        return self._rows.scan(start, end)
 
 
 class _RowChecker:
@@ -116,22 +163,34 @@ class _RowChecker:
         self,
         rows: RowSource,
         block_presence: Callable[[BlockHash], BlockPresence],
+        now_us: int,
         findings: Findings,
+        add: AddRows,
+        has_peers: bool,
     ) -> None:
         self._rows = rows
         self._block_presence = block_presence
+        self._now_us = now_us
         self._findings = findings
+        self._add = add
+        self._has_peers = has_peers
+        self._catalog = CatalogCheck()
         self._counted: Counter[int] = Counter()
-        self._names: dict[bytes, str] = {}
+        self._corrected: Counter[str] = Counter()
         self._prefix = b""
         self._newer = LiveVersionFilter()
+        self._depth = 0
+        """Number of rows of the current object key so far."""
         self._is_first = True
-        self._recounted: dict[bytes, Counters] = {}
+        self._recounted: defaultdict[bytes, Counters] = defaultdict(Counters)
         """The counters of each bucket, recomputed from its rows."""
         self._counters: dict[bytes, Counters] = {}
+        self._settled: set[bytes] = set()
+        """Rows ahead of the scan that were corrected, and that the counters no longer include."""
         self._newest = 0
-        self._wanted: dict[BlockHash, None] = {}
-        self._corrections: list[tuple[bytes, bytes]] = []
+        self._unreadable: list[str] = []
+        self._unreadable_count = 0
+        self._last_unreadable = b""
         self._items = b""
         """The key prefix of the K2V items being counted."""
         self._counts = Counts()
@@ -144,140 +203,254 @@ class _RowChecker:
             return
         try:
             decoded = spec.decode(key, value)
-        except (StorageFailed, ValueError, TypeError, LookupError) as error:
-            where = f"row {key.hex()[:80]}"
-            name = spec.name or f"{table:#x}"
-            self._findings.damage("row", where, f"of table {name}: {_describe(error)}")
+        except _MALFORMED as error:
+            where, name = f"row {key.hex()[:80]}", spec.name or f"{table:#x}"
+            text = f"of table {name}: {str(error) or type(error).__name__}"
+            self._findings.damage("row", where, text)
             return
-        if table == Table.ALIAS:
-            self._learn_name(key, decoded)
-        elif table == Table.COUNTER:
-            self._counters[rest_of(key)] = decoded
-        elif table == Table.OBJECT:
-            self._version(key, decoded)
-        elif table == Table.K2V_ITEM:
-            self._item(key, decoded)
-        elif spec.usage is not None:
-            self._count(bucket_of(key), spec.usage(decoded))
-
-    def _count(self, bucket: bytes, more: Counters) -> None:
-        self._recounted[bucket] = self._recounted.get(bucket, Counters()).plus(more)
-
-    def _learn_name(self, key: bytes, alias: Alias) -> None:
-        target = alias.target.value
-        if target is not None and len(self._names) < _ALIASES_MAX:
-            self._names.setdefault(bytes(target), rest_of(key).decode(errors="replace"))
-
-    def _item(self, key: bytes, item: Item) -> None:
-        prefix = k2v_prefix_of(key)
-        if prefix != self._items:
-            self._end_items()
-            self._items, self._counts = prefix, Counts()
-        self._counts = self._counts.plus(counts_of(item))
-
-    def _end_items(self) -> None:
-        """Compare the stored counters of a K2V partition key with its actual items."""
-        if not self._items:
-            return
-        row, counts = k2v_counter_row(self._items), self._counts
+        self._catalog.learn(key, decoded)
         try:
-            stored = self._rows.get(row)
-            recorded = Counts() if stored is None else Counts.decode(stored)
-        except StorageFailed:
-            return  # An unreadable row is reported elsewhere.
-        if recorded != counts:
-            own = k2v_partition_key_of(row).decode("utf-8", "backslashreplace")
-            where = f"{self._bucket(bucket_of(row))}/{own}"
-            text = f"its counters say {recorded.entries} K2V items, there are {counts.entries}"
-            self._findings.damage("counter", where, text)
-            if len(self._corrections) < WANTED_MAX:
-                self._corrections.append((row, counts.encode()))
+            if table == Table.OBJECT:
+                self._version(key, decoded)
+            elif table == Table.PART:
+                self._part(key, decoded)
+            elif table == Table.COUNTER:
+                self._counters[rowkeys.rest_of(key)] = decoded
+            elif table == Table.K2V_ITEM:
+                self._item(key, decoded)
+            elif table == Table.K2V_COUNTER:
+                self._k2v_counter(key, decoded)
+            elif table == Table.RESYNC:
+                self._resync_entry(key, decoded)
+        except StorageFailed:  # The check of the files, or that of the other row, reports it.
+            if table == Table.OBJECT:
+                self._report_unreadable(key, "part of its metadata can't be read")
+        if key in self._settled:
+            self._settled.remove(key)
+        elif spec.usage is not None:
+            self._count(key, spec.usage(decoded))
+
+    def _count(self, key: bytes, more: Counters) -> None:
+        self._recounted[bucket_of(key)] = self._recounted[bucket_of(key)].plus(more)
+
+    def _correct(self, what: str, rows: Iterable[Row]) -> None:
+        self._corrected[what] += 1
+        self._add(rows)
+
+    # --- versions and parts
 
     def _version(self, key: bytes, version: ObjectVersion) -> None:
-        prefix = object_prefix_of(key)
+        prefix = rowkeys.object_prefix_of(key)
         if prefix != self._prefix:
-            self._prefix, self._newer, self._is_first = prefix, LiveVersionFilter(), True
+            self._prefix, self._newer = prefix, LiveVersionFilter()
+            self._depth, self._is_first = 0, True
+        self._depth += 1
         self._newest = max(self._newest, version.timestamp.clock)
-        if not self._newer.admit(version):
-            return
-        bucket = bucket_of(key)
-        is_object = self._is_first and version.has_data
-        self._count(bucket, Counters(objects=int(is_object), total_bytes=version.size))
-        self._is_first = False
-        try:
-            self._check_data(key, bucket, version)
-        except StorageFailed:
-            self._report_damage(key, "part of its metadata can't be read")
+        if self._newer.admit(version):
+            is_object = self._is_first and version.has_data
+            self._count(key, Counters(objects=int(is_object), total_bytes=version.size))
+            self._is_first = False
+            self._check_data(key, version)
+        if self._depth > TOP and has_dependencies(version):
+            index_row = rowkeys.deep_version_row(key)
+            if self._rows.get(index_row) is None:
+                text = "an old version is missing from the index"
+                self._findings.damage(DERIVED_CHECK, self._name(key), text)
+                self._correct("old versions indexed", [(index_row, b"\x01")])
 
-    def _check_data(self, key: bytes, bucket: BucketId, version: ObjectVersion) -> None:
+    def _check_data(self, key: bytes, version: ObjectVersion) -> None:
+        overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
+        pieces: list[tuple[DataId, int]] = []
         if version.kind is VersionKind.INLINE:
-            if self._rows.get(inline_row(bucket, version.id)) is None:
-                self._report_damage(key, "its content is missing")
+            if self._rows.get(rowkeys.inline_row(bucket_of(key), version.id)) is None:
+                self._report_unreadable(key, "its content is missing")
         elif version.kind is VersionKind.BLOCKS:
-            self._check_pages(key, bucket, version, DataId(version.id), version.size)
+            pieces = [(DataId(version.id), version.size)]
         elif version.kind is VersionKind.MULTIPART:
-            self._check_parts(key, bucket, version)
+            self._settle_upload(key, version)
+            pieces = [(part.data, part.size) for part in self._listed_parts(key, version)]
+            if len(pieces) < version.parts:
+                text = f"{version.parts - len(pieces)} of its {version.parts} parts are missing"
+                self._report_unreadable(key, text)
+        for data, size in pieces:
+            for text in self._check_pages(key, data, size, (overhead,)):
+                self._report_unreadable(key, text)
 
-    def _check_parts(self, key: bytes, bucket: BucketId, version: ObjectVersion) -> None:
-        prefix = part_lists_prefix(bucket, version.id, version.part_lists_name)
-        parts = 0
+    def _listed_parts(self, key: bytes, version: ObjectVersion) -> Iterator[PartEntry]:
+        prefix = rowkeys.part_lists_prefix(bucket_of(key), version.id, version.part_lists_name)
         for _, value in self._rows.with_prefix(prefix):
-            for part in decode_part_list(value) if value else []:
-                parts += 1
-                self._check_pages(key, bucket, version, part.data, part.size)
-        if parts < version.parts:
-            self._report_damage(
-                key, f"{version.parts - parts} of its {version.parts} parts are missing"
-            )
+            yield from decode_part_list(value) if value else []
+
+    def _part(self, key: bytes, part: UploadPart) -> None:
+        """Completing an upload with a part that has lost its block list would store an unreadable
+        object. Without the part's row, the client is told to upload it again."""
+        problems = self._check_pages(key, part.data, part.size, (0, ENCRYPTION_OVERHEAD))
+        if problems and not self._has_peers:
+            self._findings.damage("object", self._name(key), problems[0])
+            self._settled.add(key)
+            self._correct("incomplete parts withdrawn from their uploads", [(key, None)])
 
     def _check_pages(
-        self, key: bytes, bucket: BucketId, version: ObjectVersion, data: DataId, size: int
-    ) -> None:
-        """Check the block-list pages of `data`. Its `size` and all offsets count plaintext."""
-        overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
-        end = 0
-        for row, value in self._rows.with_prefix(pages_prefix(bucket, data)):
+        self, key: bytes, data: DataId, size: int, overheads: tuple[int, ...]
+    ) -> list[str]:
+        """Check the blocks of the version or part in row `key`, and describe the missing pages.
+
+        `size` and all offsets count plaintext. Encryption has added one of `overheads` to a block.
+        """
+        self._settle_pending(key, data)
+        problems, end = [], 0
+        for row, value in self._rows.with_prefix(rowkeys.pages_prefix(bucket_of(key), data)):
             blocks = decode_page(value) if value else []
-            if end_of_page(row) - end != sum(block.size - overhead for block in blocks):
-                self._report_damage(
-                    key, f"pages between its bytes {end} and {end_of_page(row)} are missing"
-                )
-            end = end_of_page(row)
+            start, end = end, rowkeys.end_of_page(row)
+            excess = sum(block.size for block in blocks) - (end - start)
+            if all(excess != overhead * len(blocks) for overhead in overheads):
+                problems.append(f"pages between its bytes {start} and {end} are missing")
             for block in blocks:
                 self._check_block(key, block.hash, data)
         if end < size:
-            self._report_damage(key, f"its list of blocks ends at byte {end}")
+            problems.append(f"its list of blocks ends at byte {end}")
+        return problems
 
     def _check_block(self, key: bytes, block: BlockHash, data: DataId) -> None:
         presence = self._block_presence(block)
         if presence is BlockPresence.ELSEWHERE:
             return
         if presence is not BlockPresence.HERE:
-            if len(self._wanted) < WANTED_MAX:
-                self._wanted[block] = None
-            self._report_damage(key, f"block {block.hex()} is {presence.value} here", check="block")
-        stored = self._rows.get(block_ref_row(block, data))
+            self._report_unreadable(key, f"block {block.hex()} is {presence.value} here", "block")
+            if self._rows.get(entry_key(block)) is None:
+                self._correct(
+                    "missing blocks queued to be fetched", resync_rows(block, self._now_us)
+                )
+        row = rowkeys.block_ref_row(block, data)
+        stored = self._rows.get(row)
         if stored is None or BlockRef.decode(stored).deleted:
-            self._report_damage(
-                key, f"its block {block.hex()} has no reference on this node", check="reference"
-            )
+            text = f"its block {block.hex()} has no reference on this node"
+            self._findings.damage(REFERENCE_CHECK, self._name(key), text)
+            # A deletion from a peer may be ahead of the version's removal, and wins every merge.
+            if stored is None or not self._has_peers:
+                self._correct(
+                    "block references rebuilt", [(row, BlockRef(bucket_of(key)).encode())]
+                )
 
-    def _report_damage(self, key: bytes, text: str, check: str = "object") -> None:
+    # --- older states that would delete data
+
+    def _settle_pending(self, key: bytes, data: DataId) -> None:
+        row = rowkeys.pending_row(bucket_of(key), data)
+        stored = self._rows.get(row)
+        if stored is not None and Pending.decode(stored).state < PendingState.DONE:
+            self._settle(key, row, [(row, None)])
+
+    def _settle_upload(self, key: bytes, version: ObjectVersion) -> None:
+        row = rowkeys.upload_row(bucket_of(key), rowkeys.object_name_of(key), version.id)
+        stored = self._rows.get(row)
+        if stored is not None and Upload.decode(stored).state < UploadState.COMPLETED:
+            batch = WriteBatch(_WriterView(self._rows), self._now_us // 1000, single_node=False)
+            mark_upload_completed(batch, bucket_of(key), key, version)
+            self._settle(key, row, batch.rows.items())
+
+    def _settle(self, key: bytes, row: bytes, rows: Iterable[Row]) -> None:
+        if row not in self._settled:
+            self._settled.add(row)
+            text = "its upload is recorded as unfinished"
+            self._findings.damage(DERIVED_CHECK, self._name(key), text)
+            self._correct("finished uploads marked as finished", rows)
+
+    def _check_cascades(self) -> None:
+        """Cancel the queued deletions of data that a live version uses."""
+        cascades = (
+            key
+            for key, cause in _scan(self._rows, Table.CASCADE)
+            # In a cluster, a cascade that names the row of its cause asks a quorum before it runs.
+            if rowkeys.cascade_of(key)[2] in _DELETING_CASCADES
+            and not (self._has_peers and len(cause) > 1)
+        )
+        while some := list(itertools.islice(cascades, WANTED_MAX)):
+            by_id = defaultdict(list)
+            for cascade in some:
+                by_id[rowkeys.cascade_of(cascade)[1]].append(cascade)
+            for key, used in self._used_ids():
+                for cascade in by_id.pop(used, ()):
+                    text = "the deletion of its data is queued"
+                    self._findings.damage(DERIVED_CHECK, self._name(key), text)
+                    self._correct("deletions of data in use canceled", [(cascade, None)])
+
+    def _used_ids(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the row key of each live version, with each version or data id that it uses."""
+        prefix, newer = b"", LiveVersionFilter()
+        for key, value in _scan(self._rows, Table.OBJECT):
+            if rowkeys.object_prefix_of(key) != prefix:
+                prefix, newer = rowkeys.object_prefix_of(key), LiveVersionFilter()
+            try:
+                version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
+                if newer.admit(version):
+                    yield key, version.id
+                    if version.kind is VersionKind.MULTIPART:
+                        yield from ((key, part.data) for part in self._listed_parts(key, version))
+            except _MALFORMED:
+                continue  # `row` has reported it.
+
+    # --- K2V counters and the resync queue
+
+    def _item(self, key: bytes, item: Item) -> None:
+        prefix = rowkeys.k2v_prefix_of(key)
+        if prefix != self._items:
+            self._end_items()
+            self._items, self._counts = prefix, Counts()
+        self._counts = self._counts.plus(counts_of(item))
+
+    def _end_items(self) -> None:
+        if not self._items:
+            return
+        row = rowkeys.k2v_counter_row(self._items)
+        try:
+            stored = self._rows.get(row)
+            recorded = Counts() if stored is None else Counts.decode(stored)
+        except StorageFailed:
+            return  # An unreadable row is reported elsewhere.
+        self._compare_k2v_counts(row, recorded, self._counts)
+
+    def _k2v_counter(self, key: bytes, recorded: Counts) -> None:
+        prefix = rowkeys.with_table(Table.K2V_ITEM, key)
+        if not any(keys for keys, _ in self._rows.scan(prefix, rowkeys.after_prefix(prefix))):
+            self._compare_k2v_counts(key, recorded, Counts())
+
+    def _compare_k2v_counts(self, row: bytes, recorded: Counts, found: Counts) -> None:
+        if recorded != found:
+            own = rowkeys.k2v_partition_key_of(row).decode("utf-8", "backslashreplace")
+            text = f"its counters say {recorded.entries} K2V items, there are {found.entries}"
+            self._findings.damage("counter", f"{self._catalog.name(bucket_of(row))}/{own}", text)
+            self._correct("counters corrected", [(row, found.encode() if any(found) else None)])
+
+    def _resync_entry(self, key: bytes, entry: ResyncEntry) -> None:
+        block = rowkeys.block_of(key)
+        if self._rows.get(due_key(entry.due_us, block)) is None:
+            text = "its entry in the resync queue would never be due"
+            self._findings.damage(DERIVED_CHECK, f"block {block.hex()}", text)
+            self._correct("entries of the resync queue indexed", resync_rows(block, *entry))
+
+    # --- results
+
+    def _report_unreadable(self, key: bytes, text: str, check: str = "object") -> None:
         self._findings.damage(check, self._name(key), text)
+        if table_of(key) == Table.OBJECT and self._last_unreadable != self._prefix:
+            self._last_unreadable = self._prefix
+            self._unreadable_count += 1
+            if len(self._unreadable) < FINDINGS_MAX:
+                self._unreadable.append(self._name(key))
 
     def _name(self, key: bytes) -> str:
-        bucket = bucket_of(key)
-        name = object_name_of(key).decode("utf-8", "backslashreplace")
-        return f"{self._bucket(bucket)}/{name}"
+        """Name the version or part in a row."""
+        bucket = self._catalog.name(bucket_of(key))
+        if table_of(key) == Table.PART:
+            upload = rowkeys.version_id_of(key).hex()
+            return f"{bucket}, part {rowkeys.part_number_of(key)} of upload {upload}"
+        return f"{bucket}/{rowkeys.object_name_of(key).decode('utf-8', 'backslashreplace')}"
 
-    def _bucket(self, bucket: bytes) -> str:
-        return self._names.get(bytes(bucket)) or bucket.hex()[:16]
-
-    def finish(self, now_us: int) -> RowCheckResult:
-        self._end_items()
+    def _check_counters(self) -> int:
+        """Compare the counters of all buckets, and return how many objects have vanished."""
+        vanished = 0
         for bucket in sorted({*self._counters, *self._recounted}):
-            recorded = self._counters.get(bucket, Counters())
-            found = self._recounted.get(bucket, Counters())
+            recorded, found = self._counters.get(bucket, Counters()), self._recounted[bucket]
             if recorded != found:
                 wrong = [
                     f"{mine} {name.replace('_', ' ')}, there are {real}"
@@ -285,15 +458,29 @@ class _RowChecker:
                     if mine != real
                 ]
                 text = f"its counters say {'; '.join(wrong)}"
-                self._findings.damage("counter", f"bucket {self._bucket(bucket)}", text)
-                self._corrections.append((counter_row(BucketId(bucket)), found.encode()))
-        if self._newest > now_us + _MICROSECONDS_AHEAD_MAX:
-            ahead = (self._newest - now_us) // 1_000_000
+                self._findings.damage("counter", f"bucket {self._catalog.name(bucket)}", text)
+                row = rowkeys.counter_row(BucketId(bucket))
+                self._correct("counters corrected", [(row, found.encode())])
+                vanished += max(0, recorded.objects - found.objects)
+        return vanished
+
+    def finish(self) -> RowCheckResult:
+        self._end_items()
+        self._check_cascades()
+        vanished = self._check_counters()
+        if not self._has_peers:  # Every other node has the whole catalog.
+            for row in self._catalog.corrections(self._rows.get, self._findings):
+                self._correct("rows of buckets and their names rebuilt", [row])
+        if self._newest > self._now_us + _MICROSECONDS_AHEAD_MAX:
+            ahead = (self._newest - self._now_us) // 1_000_000
             text = f"the newest version is stamped {ahead} s ahead of this machine's clock"
             self._findings.damage("clock", "the clock", text)
-        tables = {TABLE_NAMES.get(t, f"{t:#04x}"): n for t, n in sorted(self._counted.items())}
-        return RowCheckResult(tables, self._corrections, list(self._wanted), self._newest)
-
-
-def _describe(error: Exception) -> str:
-    return str(error) or type(error).__name__
+        return RowCheckResult(
+            {TABLE_NAMES.get(t, f"{t:#04x}"): n for t, n in sorted(self._counted.items())},
+            self._newest,
+            self._corrected,
+            self._unreadable,
+            self._unreadable_count,
+            vanished,
+            self._catalog.name,
+        )

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.crdt import Lww
+from garage_lite.core.block.resync import resync_rows
+from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
@@ -21,16 +23,22 @@ from garage_lite.core.model.block_lists import (
     encode_page,
     encode_part_list,
 )
-from garage_lite.core.model.buckets import Alias
+from garage_lite.core.model.buckets import Alias, Bucket, BucketState, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item
+from garage_lite.core.model.object_lock.configuration import is_lock_enabled, may_hold_locks
+from garage_lite.core.model.object_lock.retention import with_legal_hold
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
+    CascadeKind,
     Table,
     VersionTimestamp,
     block_ref_row,
+    bucket_state_row,
+    cascade_row,
     catalog_row,
     counter_row,
+    deep_version_row,
     inline_row,
     k2v_counter_row,
     k2v_prefix,
@@ -43,10 +51,12 @@ from garage_lite.core.model.rowkeys import (
     upload_row,
 )
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.table import doctor
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 
 BUCKET = BucketId(b"B" * 32)
+BUCKET_ROW = catalog_row(Table.BUCKET, BUCKET)
 NOW_US = 2_000_000_000_000_000
 Values = dict[bytes, bytes]
 
@@ -105,6 +115,7 @@ def sound_rows() -> Values:
     ]  # superseded by the newer version
     rows |= {
         catalog_row(Table.ALIAS, b"photos"): alias.encode(),
+        BUCKET_ROW: Bucket(BUCKET, 1, aliases=LwwMap().set("photos", True, 1)).encode(),
         inline_row(BUCKET, VersionId(b"1" * 16)): b"hello",
         **data_rows(b"2", [(b"x", 10), (b"y", 20)]),
         **data_rows(b"p", [(b"x", 4)]),
@@ -130,6 +141,8 @@ def unfinished_rows() -> Values:
         upload_row(BUCKET, b"film", done): completed.encode(),
         part_row(BUCKET, upload, 1, VersionTimestamp(1000, 0, VersionId(b"s" * 16))): part.encode(),
         part_row(BUCKET, upload, 2, VersionTimestamp(1000, 0, VersionId(b"t" * 16))): b"",
+        page_row(BUCKET, data, end=6): encode_page([BlockEntry(6, BlockHash(b"k" * 32))]),
+        block_ref_row(BlockHash(b"k" * 32), data): BlockRef(BUCKET).encode(),
         pending_row(BUCKET, data): Pending.done(b"film").encode(),
         pending_row(BUCKET, DataId(b"v" * 16)): writing.encode(),
     }
@@ -144,6 +157,20 @@ def check(rows: Values, **unknown: frozenset[bytes]) -> tuple[RowCheckResult, Fi
     return check_rows(DictRows(rows, **unknown), here, NOW_US, findings), findings
 
 
+def corrections(rows: Values, place=here, **options) -> dict[bytes, bytes | None]:
+    found: dict[bytes, bytes | None] = {}
+    check_rows(DictRows(rows), place, NOW_US, Findings(), found.update, **options)
+    return found
+
+
+def repaired(rows: Values, **options) -> Values:
+    """Return the corrected rows, and assert that a second run has nothing to correct."""
+    merged = rows | corrections(rows, **options)
+    after = {key: value for key, value in merged.items() if value is not None}
+    assert not corrections(after, **options)
+    return after
+
+
 def told(findings: Findings) -> set[tuple[str, str]]:
     return {(finding.check, finding.where) for finding in findings.reported}
 
@@ -152,7 +179,7 @@ def test_sound_rows_are_sound() -> None:
     checked, findings = check(sound_rows())
     assert findings.sound and not findings.reported
     assert checked.rows["object"] == 4 and checked.newest_stamp == 1000
-    assert not checked.counters and not checked.wanted
+    assert not corrections(sound_rows())
 
 
 def test_each_row_that_an_object_needs_is_missed() -> None:
@@ -164,8 +191,8 @@ def test_each_row_that_an_object_needs_is_missed() -> None:
         if key[0] in (Table.INLINE, Table.PAGE, Table.PART_LIST, Table.BLOCK_REF):
             needed += 1
             assert not findings.sound
-            assert all(where.startswith("photos/") for _, where in told(findings)), told(findings)
-    assert needed == 10
+            assert all("photos" in where for _, where in told(findings)), told(findings)
+    assert needed == 12
 
 
 @given(st.integers(0, 1 << 20), st.integers(0, 7))
@@ -202,7 +229,9 @@ def test_a_block_is_told_and_asked_for_where_this_node_keeps_it() -> None:
             return place if asked == block else BlockPresence.HERE
 
         checked = check_rows(DictRows(sound_rows()), place_of, NOW_US, findings)
-        assert checked.wanted == wanted
+        queued = [row for each in wanted for row in resync_rows(each, NOW_US)]
+        assert corrections(sound_rows(), place_of) == dict(queued)
+        assert checked.unreadable == (["photos/big", "photos/parts"] if wanted else [])
         names = {("block", "photos/big"), ("block", "photos/parts")} if wanted else set()
         assert told(findings) == names
 
@@ -212,25 +241,118 @@ def test_a_wrong_counter_is_told_and_put_right() -> None:
     rows[counter_row(BUCKET)] = Counters(
         3, 44, uploads=2, parts=1, part_bytes=0, pending=0
     ).encode()
-    checked, findings = check(rows)
+    _, findings = check(rows)
     (finding,) = findings.reported
     assert (finding.check, finding.where) == ("counter", "bucket photos")
     assert finding.text == (
         "its counters say 2 uploads, there are 1; 0 part bytes, there are 6; 0 pending, there are 1"
     )
-    rows |= checked.counters
-    assert rows == sound_rows() and check(rows)[1].sound
+    assert repaired(rows) == sound_rows()
 
 
 def test_a_wrong_counter_of_k2v_items_is_told_and_put_right() -> None:
     item = Item().with_write(7, 1, b"value", {})
     prefix = k2v_prefix(BUCKET, b"room")
     rows = sound_rows() | {prefix + b"one": item.encode(), prefix + b"two": item.encode()}
-    checked, findings = check(rows)
+    _, findings = check(rows)
     assert told(findings) == {("counter", "photos/room")}
-    assert checked.counters == [(k2v_counter_row(prefix), Counts(2, 0, 2, 10).encode())]
-    rows |= checked.counters
+    counter = {k2v_counter_row(prefix): Counts(2, 0, 2, 10).encode()}
+    assert repaired(rows) == rows | counter
+    assert repaired(sound_rows() | counter) == sound_rows(), "a counter without items"
+
+
+@pytest.mark.parametrize("has_peers", [False, True])
+def test_the_references_of_versions_and_parts_are_rebuilt(has_peers: bool) -> None:
+    rows = {key: value for key, value in sound_rows().items() if key[0] != Table.BLOCK_REF}
+    assert repaired(rows, has_peers=has_peers) == sound_rows()
+    assert not corrections(rows, lambda block: BlockPresence.ELSEWHERE, has_peers=has_peers)
+
+
+def test_a_deleted_reference_is_revived_only_without_peers() -> None:
+    reference = block_ref_row(BlockHash(b"y" * 32), DataId(b"2" * 16))
+    rows = sound_rows() | {reference: BlockRef(BUCKET, deleted=True).encode()}
+    assert repaired(rows) == sound_rows()
+    assert not corrections(rows, has_peers=True)
+
+
+@pytest.mark.parametrize("data", [b"2", b"q", b"w"])
+def test_an_older_pending_row_of_committed_data_is_removed(data: bytes) -> None:
+    row = pending_row(BUCKET, DataId(data * 16))
+    writing = Pending(PendingState.WRITING, 0, NodeId(b"n" * 32), b"boot")
+    assert corrections(sound_rows() | {row: writing.encode()}) == {row: None}
+
+
+def test_an_older_row_of_a_completed_upload_is_completed_again() -> None:
+    row = upload_row(BUCKET, b"parts", VersionId(b"3" * 16))
+    rows = repaired(sound_rows() | {row: Upload(UploadState.OPEN, 0, "GK").encode()})
+    assert Upload.decode(rows[row]).state is UploadState.COMPLETED
     assert check(rows)[1].sound
+
+
+def test_only_the_queued_deletions_of_data_in_use_are_canceled(monkeypatch) -> None:
+    monkeypatch.setattr(doctor, "WANTED_MAX", 2)
+
+    def cascades(*pairs: tuple[bytes, bytes]) -> Values:
+        return {cascade_row(BUCKET, id_ * 16, kind): b"\x01" for id_, kind in pairs}
+
+    harmless = cascades((b"0", CascadeKind.DATA), (b"3", CascadeKind.COMPLETED))
+    harmful = cascades(
+        (b"2", CascadeKind.DATA),
+        (b"q", CascadeKind.DATA),
+        (b"3", CascadeKind.PARTS),
+        (b"3", CascadeKind.UPLOAD),
+    )
+    assert repaired(sound_rows() | harmless | harmful) == sound_rows() | harmless
+
+
+def test_a_part_without_its_block_list_must_be_uploaded_again() -> None:
+    rows = sound_rows()
+    del rows[page_row(BUCKET, DataId(b"w" * 16), end=6)]
+    assert not corrections(rows, has_peers=True)
+    after = repaired(rows)
+    assert not any(value for key, value in after.items() if key[0] == Table.PART)
+    assert check(after)[1].sound
+
+
+def test_the_indexes_of_old_versions_and_of_the_resync_queue_are_rebuilt() -> None:
+    stamps = [VersionTimestamp(1000 - age, 0, VersionId(bytes([age]) * 16)) for age in range(6)]
+    prefix = object_prefix(BUCKET, b"often")
+    history = {
+        object_row(prefix, stamp): ObjectVersion(
+            stamp, VersionKind.DELETE_MARKER, 1, null=stamp is stamps[-1]
+        ).encode()
+        for stamp in stamps
+    }
+    due, entry = resync_rows(BlockHash(b"x" * 32), 77, 3)
+    found = corrections(sound_rows() | history | dict([entry]), has_peers=True)
+    assert found == dict([due, entry, (deep_version_row(max(history)), b"\x01")])
+
+
+def test_a_lost_bucket_gets_its_row_and_a_name_back() -> None:
+    alias = catalog_row(Table.ALIAS, b"photos")
+    for lost in ([BUCKET_ROW], [alias]):
+        rows = {key: value for key, value in sound_rows().items() if key not in lost}
+        assert repaired(rows) == sound_rows()
+        assert not corrections(rows, has_peers=True)
+    rows = {key: value for key, value in sound_rows().items() if key not in (BUCKET_ROW, alias)}
+    name = f"recovered-{BUCKET.hex()[:16]}".encode()
+    assert Alias.decode(repaired(rows)[catalog_row(Table.ALIAS, name)]).target.value == BUCKET
+
+
+@pytest.mark.parametrize("is_row_lost", [False, True])
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_versions_prove_the_versioning_and_lock_of_a_bucket(is_locked, is_row_lost) -> None:
+    stamp = VersionTimestamp(5, 0, VersionId(b"v" * 16))
+    attributes = with_legal_hold(LwwMap(), True) if is_locked else LwwMap()
+    version = ObjectVersion(stamp, VersionKind.DELETE_MARKER, 1, null=False, attributes=attributes)
+    rows = sound_rows() | {object_row(object_prefix(BUCKET, b"kept"), stamp): version.encode()}
+    if is_row_lost:
+        del rows[BUCKET_ROW]
+    after = repaired(rows)
+    bucket = Bucket.decode(BUCKET, after[BUCKET_ROW])
+    assert bucket.versioning.value == Versioning.ENABLED
+    assert is_lock_enabled(bucket) == may_hold_locks(bucket) == is_locked
+    assert BucketState.decode(after[bucket_state_row(BUCKET)]).versioning == bucket.versioning
 
 
 def test_a_stamp_of_the_future_is_told() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 import zstandard
@@ -28,6 +29,8 @@ from garage_lite.core.block.markers import (
     KnownDirectory,
     PathState,
     identify_directories,
+    marker_id,
+    marker_node,
 )
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.disk.block.directories import TEMPORARY, remarked_directories
@@ -38,7 +41,7 @@ from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.ports import Files, OpenMode
 
 CORRUPT_MAX: Final = 100_000
-"""Maximum number of corrupt files to record. A disk with more has failed as a whole."""
+"""Maximum number of unusable blocks that one run handles. It then asks for another run."""
 _MARKER_BYTES_MAX: Final = 4096
 _HEX: Final = frozenset("0123456789abcdef")
 
@@ -84,6 +87,16 @@ class BlockCheck:
         except DataDirError as error:
             self._findings.damage("data directory", ", ".join(self._paths), error.message)
 
+    def own_directories(self, node: NodeId) -> dict[bytes, KnownDirectory]:
+        """Return the directories whose markers name `node`, for a node that has lost its record."""
+        found = {}
+        for path in self._paths:
+            with suppress(DataDirError):  # `check_markers` reports it
+                text = self._read_marker(path).marker or ""
+                if marker_node(text) == node.hex():
+                    found[marker_id(path, text)] = KnownDirectory(path, created=True)
+        return found
+
     def _read_marker(self, path: str) -> PathState:
         marker = f"{path}/{MARKER_NAME}"
         try:
@@ -118,45 +131,26 @@ class BlockCheck:
                 if self._files.exists(path):
                     yield path
 
-    def walk(
-        self,
-        needed: Callable[[BlockHash], bool],
-        verify: bool,
-        progress: Callable[[int], None],
-    ) -> list[BlockHash]:
+    def walk(self, verify: bool, progress: Callable[[int], None]) -> None:
         """Check every file, and with `verify` also its content.
 
-        `needed(block)` says whether this node needs a block. `progress` receives the number of
-        files checked so far. Return the blocks that have an unneeded file or a corrupt one.
+        `progress` receives the number of files checked so far.
         """
-        to_resync: dict[BlockHash, None] = {}
         for directory in self._paths:
             try:
                 for path, name in self._block_files(directory):
-                    if self._check(path, name, needed, verify) and len(to_resync) < CORRUPT_MAX:
-                        to_resync[name.block] = None
+                    if name.corrupted:
+                        text = "quarantined earlier because it was corrupt"
+                        self._findings.note("block file", path, text)
+                    elif verify:
+                        self._verify(path, name)
                     self.counted += 1
                     progress(self.counted)
                 self._check_temporary(directory)
             except OSError as error:
                 self._findings.damage("data directory", directory, f"it can't be read: {error}")
-        return list(to_resync)
 
-    def _check(
-        self, path: str, name: BlockName, needed: Callable[[BlockHash], bool], verify: bool
-    ) -> bool:
-        """Check one file, and return whether the running node should resync its block."""
-        if name.corrupted:
-            self._findings.note("block file", path, "quarantined earlier because it was corrupt")
-            return not self.has(name.block)
-        if verify and not self._is_good(path, name):
-            return True
-        if needed(name.block):
-            return False
-        self._findings.note("block file", path, "it is unused, and the node will remove it")
-        return True
-
-    def _is_good(self, path: str, name: BlockName) -> bool:
+    def _verify(self, path: str, name: BlockName) -> None:
         try:
             stored = read_whole(self._files, path)
             self.verified_bytes += len(stored)
@@ -166,10 +160,9 @@ class BlockCheck:
         except BlockCorrupt:
             self._findings.damage("block file", path, "its content does not match its hash")
         else:
-            return True
+            return
         if len(self.corrupt) < CORRUPT_MAX:
             self.corrupt[path] = name.block
-        return False
 
     def _check_temporary(self, directory: str) -> None:
         temporary = f"{directory}/{TEMPORARY}"

@@ -7,7 +7,7 @@ are held in memory, and SSTables are streamed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -80,6 +80,26 @@ class ExaminedStore:
         default_factory=lambda: ReadContext(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
     )
     _view: SSTableSet | None = None
+
+    @property
+    def losses(self) -> list[str]:
+        """Descriptions of the lost and possibly lost rows that the manifest does not record yet."""
+        return [*self.damage, *self.lost.values(), *self.possible_losses]
+
+    def lost_ranges(self) -> list[tuple[bytes, bytes]]:
+        """Return the first and last key of each range in which an SSTable may have lost rows."""
+        ranges = [
+            (max(gap.after or entry.first, entry.low), gap.before or entry.last)
+            for entry in self.manifest.sstables
+            for gap in self.gaps.get(entry.number, ())
+        ]
+        return sorted((first, last) for first, last in ranges if first <= last)
+
+    def with_sstables(self, sstables: Sequence[SSTableEntry]) -> ExaminedStore:
+        """Return the store as it reads with these intact SSTables. The caller must `close` it."""
+        other = replace(self, manifest=replace(self.manifest, sstables=tuple(sstables)), gaps={})
+        other.open_sstables()
+        return other
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value of a row, or None. Raises DamagedRow if damage makes the value
@@ -238,7 +258,7 @@ def _manifest(
 
 
 def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: bytes) -> LsmManifest:
-    """Rebuild a manifest from all SSTables whose footer is readable.
+    """Rebuild a manifest from all SSTables. One without a readable footer may hold any key.
 
     SSTables do not record their age. Compaction merges older SSTables into larger ones, so larger
     ones are assumed to be older. Among those of similar size, a lower number is assumed to be
@@ -255,12 +275,10 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
             continue
         footer = opened.footer
         opened.close()
-        if footer is not None:
-            size = files.file_size(f"{directory}/{name}")
-            tier = max(0, (size // MIB).bit_length() // 2)
-            entries.append(
-                SSTableEntry(number, number, tier, footer.rows, size, footer.first, footer.last)
-            )
+        size = files.file_size(f"{directory}/{name}")
+        tier = max(0, (size // MIB).bit_length() // 2)
+        known = (0, b"", b"\xff") if footer is None else (footer.rows, footer.first, footer.last)
+        entries.append(SSTableEntry(number, number, tier, known[0], size, *known[1:]))
     entries.sort(key=lambda entry: (entry.tier, -entry.number))
     return LsmManifest(new_id, sstables=tuple(entries), format=FORMAT)
 
@@ -377,7 +395,7 @@ def _check_sstable(
         problems.append("it is not the segment that the manifest lists")
     if not problems:
         return
-    if check.rows_found == entry.rows:
+    if check.rows_found == entry.rows and entry.rows:
         check.gaps.clear()
     elif check.last != entry.last and all(gap.before is not None for gap in check.gaps):
         # The file ends between two blocks, so none of its bytes are invalid.
@@ -386,6 +404,8 @@ def _check_sstable(
         check.gaps.append(LostRange(None, None))
     lost = max(0, entry.rows - check.rows_found)
     summary = f"{lost} of its {entry.rows} rows are lost" if lost else "all its rows can be read"
+    if not entry.rows:  # Both its footer and the manifest are lost.
+        summary = f"{check.rows_found} of its rows can be read"
     findings.damage("segment", path, f"{'; '.join(problems[:4])}: {summary}")
     found.gaps[entry.number] = check.gaps
     if lost:

@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import errno
 import itertools
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -28,10 +29,10 @@ from garage_lite.core.disk.lsm.sstable_files import (
     SSTableLimits,
     write_sstable,
 )
-from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered_path
+from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered_path, parse_file_number
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.lsm.manifest import FORMAT, LsmManifest, SSTableEntry
-from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
+from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
+from garage_lite.core.lsm.memtable import Batch, Memtable
 from garage_lite.core.lsm.merge import reblock
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
@@ -42,62 +43,74 @@ _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPN
 _UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
 _RUN_ROWS: Final = 50_000
-"""How many index rows are sorted in memory and written to one SSTable."""
+"""How many new rows are sorted in memory and written to one SSTable."""
 
 
-def repair(
-    found: ExaminedStore,
-    rows: Sequence[tuple[bytes, bytes]] = (),
-    index_rows: Iterable[tuple[bytes, bytes | None]] = (),
-) -> list[str]:
-    """Repair the damage that `examine` found, and write `rows` as the newest rows.
+class NewRows:
+    """Collects any number of rows, in any order, and writes them to SSTables of bounded size.
 
-    `index_rows` are any number of further rows, in any order. They index pack files, so a store
-    that gets any has the newest data format. The iterable may read `found` and raise OSError.
+    They become the newest rows of the store, and a later one replaces an earlier one.
+    """
+
+    def __init__(self, found: ExaminedStore, numbers: Iterator[int]) -> None:
+        self.format = found.manifest.format
+        """The data format that the store needs with these rows."""
+        self.replace_all_lost = False
+        """Whether these rows make up for all that were lost, so that no loss is recorded."""
+        self._found, self._numbers = found, numbers
+        self._rows: dict[bytes, bytes | None] = {}
+        self._runs: list[SSTableEntry] = []
+
+    def add(self, rows: Iterable[tuple[bytes, bytes | None]]) -> None:
+        """A value of None deletes its row. Raises OSError."""
+        for key, value in rows:
+            self._rows[key] = value
+            if len(self._rows) >= _RUN_ROWS:
+                self.flush()
+
+    def flush(self) -> list[SSTableEntry]:
+        """Write the waiting rows, and return all SSTables, newest first. Raises OSError."""
+        if self._rows:
+            table = Memtable()
+            table.update(self._rows, 0)
+            self._rows = {}
+            self._runs[:0] = _write_memtable(self._found, next(self._numbers), table)
+        return self._runs
+
+
+Rebuild = Callable[[ExaminedStore, NewRows], None]
+"""Reads the salvaged rows, and adds those that follow from them. It may raise OSError."""
+
+
+def repair(found: ExaminedStore, rebuild: Rebuild | None = None) -> list[str]:
+    """Repair the damage that `examine` found, and store the rows that `rebuild` adds.
+
+    One new manifest commits both, so no node ever starts on salvaged rows without the rebuilt ones.
 
     Return descriptions of the actions taken, which are durable by then; the list is empty if
     nothing needed doing. Raises StorageFailed. The directory is then either unchanged, or repaired
     except for files that have not been quarantined.
     """
     try:
-        numbers = itertools.count(found.next_number)
-        flush_number = next(numbers)  # older than the index rows, also in a rebuilt manifest
-        runs = _write_runs(found, numbers, iter(index_rows))
-        flushed = bool(rows or runs or found.damaged_logs or found.possible_losses)
-        if not (found.rewrite or found.gaps or flushed):
-            return []
-        return _repair(found, rows, runs, numbers, flush_number if flushed else None)
+        try:
+            manifest, done = _prepare(found, rebuild)
+        except BaseException:
+            _remove_new_sstables(found)
+            raise
+        return [] if manifest is None else done + _commit(found, manifest)
     except OSError as error:
-        raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
+        hint = ""
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            hint = (
+                ". Nothing was lost by the attempt. Free some space on that disk, or copy the"
+                " directory to a larger one, and repair again"
+            )
+        raise StorageFailed(f"{found.directory} could not be repaired: {error}{hint}") from error
 
 
-def _write_runs(
-    found: ExaminedStore, numbers: Iterator[int], rows: Iterator[tuple[bytes, bytes | None]]
-) -> list[SSTableEntry]:
-    """Write rows to SSTables of bounded size, and return their entries, newest first."""
-    runs: list[SSTableEntry] = []
-    while True:
-        table = Memtable()
-        table.update(dict(itertools.islice(rows, _RUN_ROWS)), 0)
-        if not table:
-            return runs
-        runs[:0] = _write_memtable(found, next(numbers), table)
-
-
-def _write_memtable(found: ExaminedStore, number: int, table: Memtable) -> list[SSTableEntry]:
-    new = SSTableEntry(number, number, 0, 0, 0, b"", b"")
-    made = _write_replacement(found, number, new, table.blocks(b"", None))
-    return [] if made is None else [made]
-
-
-def _repair(
-    found: ExaminedStore,
-    rows: Sequence[tuple[bytes, bytes]],
-    runs: Sequence[SSTableEntry],
-    numbers: Iterator[int],
-    flush_number: int | None,
-) -> list[str]:
-    files, directory = found.files, found.directory
+def _prepare(found: ExaminedStore, rebuild: Rebuild | None) -> tuple[LsmManifest | None, list[str]]:
+    """Write all new SSTables. Return the manifest that lists them, or None if none is needed."""
+    numbers = itertools.count(found.next_number)
     done: list[str] = []
     sstables: list[SSTableEntry] = []
     for entry in found.manifest.sstables:
@@ -107,35 +120,62 @@ def _repair(
         made = _write_replacement(found, next(numbers), entry, found.rows_of(entry, b"", None))
         done.append(_describe_replacement(entry, made))
         sstables += [made] if made is not None else []
+    flush_number = next(numbers)  # older than the new rows, also in a rebuilt manifest
+    new = NewRows(found, numbers)
+    if rebuild is not None:
+        with closing(found.with_sstables(sstables)) as salvaged:
+            rebuild(salvaged, new)
+    runs = new.flush()
     sequence = found.manifest.sequence
-    if flush_number is not None:
-        size = sum([len(k) + len(v) + ROW_OVERHEAD_BYTES for k, v in rows])
-        found.memtable.update(dict(rows), size)
+    if runs or found.damaged_logs or found.possible_losses:
         sstables = [*runs, *_write_memtable(found, flush_number, found.memtable), *sstables]
-        sequence = found.sequence + bool(rows or runs)
+        sequence = found.sequence + bool(runs)
         done.append(f"the {len(found.memtable)} rows of the log were written to a segment")
-    files.sync_directory(directory)
-    damage = [*found.manifest.damage, *found.damage, *found.lost.values(), *found.possible_losses]
-    if found.rewrite and MANIFEST in files.names(directory):
+    elif not (found.rewrite or found.gaps):
+        return None, []
+    found.files.sync_directory(found.directory)
+    if found.rewrite and MANIFEST in found.files.names(found.directory):
         _copy_manifest(found, next(numbers))
-    manifest = LsmManifest(
-        found.manifest.store_id,
-        sequence,
-        next(numbers),
-        tuple(dict.fromkeys(damage)),
-        tuple(sstables),
-        FORMAT if runs else found.manifest.format,
+    losses = [] if new.replace_all_lost else found.losses
+    manifest = replace(
+        found.manifest,
+        sequence=sequence,
+        next_number=next(numbers),
+        damage=tuple(dict.fromkeys([*found.manifest.damage, *losses])),
+        sstables=tuple(sstables),
+        format=new.format,
     )
+    return manifest, done
+
+
+def _remove_new_sstables(found: ExaminedStore) -> None:
+    """Give back the space that a failed repair took. The next start removes what is left."""
+    with suppress(OSError):
+        for name in found.files.names(found.directory):
+            if (parse_file_number(name, SSTABLE_PREFIX) or 0) >= found.next_number:
+                found.files.remove(f"{found.directory}/{name}")
+
+
+def _write_memtable(found: ExaminedStore, number: int, table: Memtable) -> list[SSTableEntry]:
+    new = SSTableEntry(number, number, 0, 0, 0, b"", b"")
+    made = _write_replacement(found, number, new, table.blocks(b"", None))
+    return [] if made is None else [made]
+
+
+def _commit(found: ExaminedStore, manifest: LsmManifest) -> list[str]:
+    """Replace the manifest, and quarantine the damaged files."""
+    files, directory = found.files, found.directory
     bad = [numbered_path("", SSTABLE_PREFIX, number)[1:] for number in found.gaps]
     bad = [name for name in (*bad, *found.damaged_logs) if files.exists(f"{directory}/{name}")]
-    linked = [name for name in bad if _link_into_quarantine(files, directory, name)]
+    targets = {name: _quarantine_path(files, directory, name) for name in bad}
+    linked = [name for name in bad if _link(files, directory, name, targets[name])]
     write_manifest(files, directory, manifest)
-    done.append("a new manifest was written")
+    done = ["a new manifest was written"]
     for name in bad:
         if name in linked:
             files.remove(f"{directory}/{name}")
         else:
-            files.rename(f"{directory}/{name}", _quarantine_path(directory, name))
+            files.rename(f"{directory}/{name}", targets[name])
         done.append(f"{name} was moved to {directory}/{QUARANTINE_DIRECTORY}")
     if bad:
         files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
@@ -182,7 +222,8 @@ def _copy_manifest(found: ExaminedStore, number: int) -> None:
     files, directory = found.files, found.directory
     data, _ = read_skipping_bad_pages(files, f"{directory}/{MANIFEST}")
     make_directory_durably(files, f"{directory}/{QUARANTINE_DIRECTORY}")
-    file = files.open(_quarantine_path(directory, f"{MANIFEST}-{number:016x}"), OpenMode.CREATE)
+    path = _quarantine_path(files, directory, f"{MANIFEST}-{number:016x}")
+    file = files.open(path, OpenMode.CREATE)
     try:
         file.write_at(0, [data])
         file.sync()
@@ -191,20 +232,20 @@ def _copy_manifest(found: ExaminedStore, number: int) -> None:
     files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
 
 
-def _quarantine_path(directory: str, name: str) -> str:
-    return f"{directory}/{QUARANTINE_DIRECTORY}/{name}{DAMAGED_SUFFIX}"
+def _quarantine_path(files: Files, directory: str, name: str) -> str:
+    """Return an unused path. A file number can recur after a snapshot was restored."""
+    stem = f"{directory}/{QUARANTINE_DIRECTORY}/{name}"
+    paths = (f"{stem}{f'-{n}' if n else ''}{DAMAGED_SUFFIX}" for n in itertools.count())
+    return next(path for path in paths if not files.exists(path))
 
 
-def _link_into_quarantine(files: Files, directory: str, name: str) -> bool:
+def _link(files: Files, directory: str, name: str, target: str) -> bool:
     """Hard-link a file into the quarantine directory, so that it has a name at every moment.
 
     Return False if the file system does not support hard links.
     """
     make_directory_durably(files, f"{directory}/{QUARANTINE_DIRECTORY}")
-    target = _quarantine_path(directory, name)
     try:
-        if files.exists(target):  # left by an interrupted repair
-            files.remove(target)
         files.link(f"{directory}/{name}", target)
         files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
     except OSError as error:

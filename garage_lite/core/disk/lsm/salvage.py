@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.lsm.doctor import examine
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import numbered_path, parse_file_number
+from garage_lite.core.disk.lsm.wal_writer import numbered_path
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.findings import Findings
 from garage_lite.core.lsm.doctor import SSTableCheck, block_at
@@ -78,15 +78,8 @@ class ReadableRows:
         self.losses = [*found.manifest.damage, *found.damage, *found.possible_losses]
         """Descriptions of the losses that may affect any row."""
         self.notes = found.warnings
-        names = files.names(directory)
-        # A rebuilt manifest lacks the SSTables whose footer is unreadable.
-        numbers = {parse_file_number(name, SSTABLE_PREFIX) for name in names}
-        listed = {entry.number for entry in found.manifest.sstables}
-        unlisted = [n for n in numbers - listed if n is not None] if found.possible_losses else []
-        self._unlisted = sorted(unlisted, reverse=True)
         self._damaged = {
-            number: _DamagedSSTable(files, directory, number, suffix_bytes)
-            for number in (*found.gaps, *unlisted)
+            number: _DamagedSSTable(files, directory, number, suffix_bytes) for number in found.gaps
         }
 
     def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
@@ -98,7 +91,6 @@ class ReadableRows:
                 sources.append(without_ranges(batches, entry.drops))
             elif entry.last >= start and entry.first < end:
                 sources.append(self._found.rows_of(entry, start, end))
-        sources += [self._damaged[number].rows(start, end) for number in self._unlisted]
         return live_rows(sources)
 
     def get(self, key: bytes) -> bytes | None:

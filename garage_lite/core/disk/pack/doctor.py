@@ -58,7 +58,7 @@ class PackCheck:
         needed: Callable[[BlockHash], bool],
         findings: Findings,
     ) -> None:
-        """`needed(block)` says whether this node needs a block."""
+        """`needed(block)` says whether a block is referenced."""
         self.counted = 0
         """The number of records, indexed or not, that are not known to be deleted."""
         self.verified_bytes = 0
@@ -68,15 +68,15 @@ class PackCheck:
         paths = [each.path.rstrip("/") or "/" for each in directories]
         self._read_only = {p for p, each in zip(paths, directories, strict=True) if each.read_only}
         self._packs = StoppedPacks(store.files, paths, store.get)
-        self._lost_rows = bool(store.manifest.damage or store.damage or store.possible_losses)
-        self._lost_rows |= bool(store.lost)
+        self._lost_rows = bool(store.manifest.damage or store.losses)
         self._lacks_needed = False
         """Whether a needed block is in a part of a pack that the index claims to cover."""
+        self._lacks_reference = False
+        """Whether such a block has lost its reference too, so that references prove nothing."""
         self._decompressor = zstandard.ZstdDecompressor()
         self._sizes: dict[bytes, int] = {}
-        self._bad: dict[BlockHash, Finding] = {}
+        self.bad: dict[BlockHash, Finding] = {}
         """The blocks whose indexed record is unusable, although its pack is long enough."""
-        self._to_resync: dict[BlockHash, None] = {}
 
     @property
     def files(self) -> int:
@@ -84,11 +84,8 @@ class PackCheck:
 
     # --- checking
 
-    def walk(self, verify: bool, progress: Callable[[int], None]) -> list[BlockHash]:
-        """Check every record, and with `verify` also its content.
-
-        Return the blocks that have an unneeded record or a corrupt one.
-        """
+    def walk(self, verify: bool, progress: Callable[[int], None]) -> None:
+        """Check every record, and with `verify` also its content."""
         for directory, error in self._packs.unlisted.items():
             self._findings.damage("data directory", directory, f"it can't be read: {error}")
         for pack, records in itertools.groupby(self._indexed(), lambda each: each.location.pack):
@@ -103,7 +100,6 @@ class PackCheck:
                         progress(self.counted)
         for pack in self._packs.paths:
             self._check_end(pack)
-        return list(self._to_resync)
 
     def _indexed(self) -> Iterator[Record]:
         """Yield the location of every block, in the order of the packs if the index is intact."""
@@ -165,7 +161,6 @@ class PackCheck:
             self._findings.note(
                 "block file", path, f"{name} was quarantined earlier because it was corrupt"
             )
-            self._resync(block)
             return
         has_header, may_be_hole = _probe(file, record)
         finding = Finding.GOOD
@@ -176,22 +171,14 @@ class PackCheck:
             if not has_header:
                 text = f"the header of {name} is damaged; the block is intact"
                 self._findings.note(HEADER_CHECK, path, f"{text}, and a scrub will rewrite it")
-            if not self._needed(block):
-                self._findings.note("block file", path, f"{name} is unused and will be removed")
-                self._resync(block)
             return
         if finding is Finding.NOTHING:
             self._report_index(at.pack, f"{name} was deleted or overwritten with zeros")
         else:
             problem = "does not match its hash" if finding is Finding.CORRUPT else "can't be read"
             self._findings.damage("block file", path, f"{name} {problem}")
-            self._resync(block)
-        if len(self._bad) < CORRUPT_MAX:
-            self._bad[block] = finding
-
-    def _resync(self, block: BlockHash) -> None:
-        if len(self._to_resync) < CORRUPT_MAX:
-            self._to_resync[block] = None
+        if len(self.bad) < CORRUPT_MAX:
+            self.bad[block] = finding
 
     def _check_end(self, pack: bytes) -> None:
         """Report the part of a pack that the index does not cover."""
@@ -212,7 +199,7 @@ class PackCheck:
     def has(self, block: BlockHash) -> bool:
         """Return whether the index names a record of the block that was not found unusable."""
         at = self._packs.location(block)
-        return at is not None and self._exists(at) and not (at.quarantined or block in self._bad)
+        return at is not None and self._exists(at) and not (at.quarantined or block in self.bad)
 
     def _exists(self, at: Location) -> bool:
         return at.end <= self._sizes.get(at.pack, 0)
@@ -225,6 +212,7 @@ class PackCheck:
         at, state = record.location, self._packs.state(record.location.pack)
         if not self._lost_rows and (state.sealed or at.offset < state.indexed):
             self._lacks_needed = True  # and the node would not scan this part when it starts
+            self._lacks_reference |= not self._needed(block)
             text = f"it has block {block.hex()} at byte {at.offset}, but the index does not say so"
             self._report_index(at.pack, text, is_damage=True)
         return True
@@ -234,7 +222,7 @@ class PackCheck:
         at = self._packs.location(block)
         if at is None or not self._exists(at):
             return False
-        return at.quarantined or self._bad.get(block, Finding.NOTHING) is not Finding.NOTHING
+        return at.quarantined or self.bad.get(block, Finding.NOTHING) is not Finding.NOTHING
 
     # --- repairing
 
@@ -246,7 +234,7 @@ class PackCheck:
         """
         for block, at in self._unprotected():
             yield from self._set_location(block, at)
-        for block, finding in self._bad.items():
+        for block, finding in self.bad.items():
             old = self._packs.location(block)
             assert old is not None
             is_gone = finding is Finding.NOTHING
@@ -258,9 +246,9 @@ class PackCheck:
 
     def describe_repair(self) -> list[str]:
         """Describe what `repair_rows` has yielded."""
-        gone = sum(finding is Finding.NOTHING for finding in self._bad.values())
+        gone = sum(finding is Finding.NOTHING for finding in self.bad.values())
         counts = (
-            (len(self._bad) - gone, "corrupt records in pack files were quarantined"),
+            (len(self.bad) - gone, "corrupt records in pack files were quarantined"),
             (gone, "records that no longer exist were removed from the pack index"),
             (self.reindexed, "blocks were indexed from the pack files"),
         )
@@ -278,7 +266,7 @@ class PackCheck:
         before = self.reindexed
         for finding, end, record in self._packs.headers(pack, 0 if self._lacks_needed else start):
             is_doubtful |= finding is Finding.UNREADABLE
-            if record is None or (end <= start and not self._needed(record.block)):
+            if record is None or (end <= start and not self._is_wanted(record.block)):
                 continue
             if not self._has_good_location(record):
                 if not self._packs.is_good(record):
@@ -294,10 +282,13 @@ class PackCheck:
         if is_moved:
             yield state_row(pack), PackState(covered).encode()
 
+    def _is_wanted(self, block: BlockHash) -> bool:
+        return self._lacks_reference or self._needed(block)
+
     def _has_good_location(self, record: Record) -> bool:
         block, at = record
         current = self._packs.location(block)
-        if current is None or current.quarantined or block in self._bad:
+        if current is None or current.quarantined or block in self.bad:
             return False
         return current == at or self._packs.is_good(Record(block, current))
 

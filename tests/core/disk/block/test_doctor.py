@@ -8,24 +8,21 @@ from garage_lite.core.block.format import BlockName
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory, decode_remembered
 from garage_lite.core.disk.block.doctor import BlockCheck
 from garage_lite.core.findings import Findings
-from garage_lite.core.ids import BlockHash
 from tests.core.block_world import CONTENTS, ONE, TWO, World, heard
 from tests.core.blocks_on_disk import named
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
 
-def checked(
-    files: SimFiles, values: dict[str, bytes], used: set[BlockHash]
-) -> tuple[BlockCheck, Findings, list[BlockHash]]:
+def checked(files: SimFiles, values: dict[str, bytes]) -> tuple[BlockCheck, Findings]:
     remembered = decode_remembered(values.get("data_directories"))
     directories = TWO if b"/two" in values.get("data_directories", b"") else ONE
     findings = Findings()
     wanted = [DataDirectory(path, capacity) for path, capacity in directories.items()]
     check = BlockCheck(files, wanted, findings)
     check.check_markers(remembered)
-    look_again = check.walk(used.__contains__, True, lambda count: None)
-    return check, findings, look_again
+    check.walk(True, lambda count: None)
+    return check, findings
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -37,10 +34,9 @@ def test_a_power_cut_at_any_moment_leaves_sound_blocks(seed: int) -> None:
         for crash in world.files.crashes(seed, variants=3):
             values, last = heard(crash.marks)
             acknowledged = {block for block, word in last.items() if word == "acked"}
-            check, findings, look_again = checked(crash.files, values, acknowledged)
+            check, findings = checked(crash.files, values)
             assert findings.sound, (crash.kind, findings.reported)
             assert all(map(check.has, acknowledged)), crash.kind
-            assert not acknowledged & set(look_again), crash.kind
             assert not crash.files.journal, "it only reads"
             states += 1
         return states
@@ -59,31 +55,30 @@ async def stored() -> tuple[SimFiles, dict[str, bytes]]:
 def test_rot_of_any_byte_of_a_block_is_found_and_set_aside() -> None:
     files, values = run(stored())
     block = named(CONTENTS[6])
-    used = {named(plain) for plain in CONTENTS}
     (path,) = (path for path in files.paths() if block.hex() in path)
     for byte in range(files.file_size(path)):
         files.rot(path, byte, byte % 8)
-        check, findings, look_again = checked(files, values, used)
+        check, findings = checked(files, values)
         files.rot(path, byte, byte % 8)
         if not findings.sound:
             assert [each.where for each in findings.reported] == [path]
-            assert look_again == [block] and check.is_corrupt(block) and not check.has(block)
+            assert check.is_corrupt(block) and not check.has(block)
     files.rot(path, 0)
-    check, findings, _ = checked(files, values, used)
+    check, findings = checked(files, values)
     assert not findings.sound and len(check.quarantine()) == 1
     assert path not in files.paths() and path + ".corrupted" in files.paths()
-    check, findings, look_again = checked(files, values, used)
-    assert findings.sound and look_again == [block] and check.is_corrupt(block)
+    check, findings = checked(files, values)
+    assert findings.sound and check.is_corrupt(block)
     assert check.quarantine() == []
 
 
-def test_blocks_without_a_use_and_strange_files_are_noted() -> None:
+def test_strange_files_are_noted() -> None:
     files, values = run(stored())
     block = named(CONTENTS[0])
     leaf = BlockName(block).path_in("/one").rpartition("/")[0]
     files.do("create", f"{leaf}/holiday.jpg")
-    check, findings, look_again = checked(files, values, {named(p) for p in CONTENTS[1:]})
-    assert findings.sound and look_again == [block]
+    check, findings = checked(files, values)
+    assert findings.sound
     assert {each.where.rpartition("/")[2] for each in findings.reported} >= {"holiday.jpg"}
     assert check.counted == len(CONTENTS)
 
@@ -93,14 +88,14 @@ def test_a_block_in_a_wrong_folder_is_told() -> None:
     path = next(path for path in files.paths() if named(CONTENTS[0]).hex() in path)
     files.make_directory("/one/00/00")
     files.rename(path, f"/one/00/00/{path.rpartition('/')[2]}")
-    _, findings, _ = checked(files, values, {named(plain) for plain in CONTENTS})
+    _, findings = checked(files, values)
     assert [each.text for each in findings.reported] == ["in the wrong folder"]
 
 
 def test_a_disk_that_is_not_mounted_is_told_in_plain_words() -> None:
     files, values = run(stored())
     files.remove(f"/one/{MARKER_NAME}")
-    _, findings, _ = checked(files, values, set())
+    _, findings = checked(files, values)
     assert any("mounted" in finding.text for finding in findings.reported)
     assert not findings.sound
 
@@ -111,6 +106,6 @@ def test_a_read_only_directory_stays_as_it_is() -> None:
     files.rot(path, 0)
     (directory,) = ONE
     check = BlockCheck(files, [DataDirectory(directory, read_only=True)], Findings())
-    check.walk(lambda block: True, True, lambda count: None)
+    check.walk(True, lambda count: None)
     assert list(check.corrupt) == [path]
     assert check.quarantine() == [] and path in files.paths()

@@ -274,7 +274,7 @@ def test_a_directory_of_something_else_is_refused() -> None:
 def test_rows_written_by_a_repair_are_the_newest() -> None:
     files = copied(STORE)
     found, _ = look(files)
-    assert repair(found, [(KEYS[0], b"from the repair")])
+    assert repair(found, lambda _, new: new.add([(KEYS[0], b"from the repair")]))
     found.close()
     after = answers(files)
     assert after is not None and after[KEYS[0]] == b"from the repair"
