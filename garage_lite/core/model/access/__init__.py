@@ -5,7 +5,8 @@ actions     the actions that a policy can name
 conditions  condition keys and operators
 statements  a compiled policy and its evaluation
 parser      validation and compilation of a policy's text
-presets     the statements of a vault and of a key that is limited to a prefix
+grants      the statements of a vault and of a key that is limited to a prefix
+presets     what a policy gives each key, and the edits that add and remove presets
 exposure    the routes by which a bucket is public, and the switch for its policy
 settings    a bucket's stored policy, public access block and object ownership
 """

@@ -154,6 +154,11 @@ def _statement(members: Any, bucket_names: Collection[str] | None) -> Statement:
         objects=Patterns(objects),
         not_resource=not_resource,
         conditions=_conditions(members.get("Condition"), named & applicable),
+        sid=str(members.get("Sid", "")),
+        bucket_names=frozenset(
+            arn.removeprefix(ARN).partition("/")[0].removesuffix("*")
+            for arn in _texts(resource, "Resource")
+        ),
     )
 
 
@@ -186,10 +191,13 @@ def _key_ids(principal: Any) -> frozenset[str]:
     kinds = principal if isinstance(principal, dict) else {"AWS": principal}
     if not kinds or not kinds.keys() <= {"AWS", "CanonicalUser"}:
         raise MalformedPolicy("Invalid principal in policy: only * and access keys are supported")
-    return frozenset(_key_id(name) for each in kinds.values() for name in _texts(each, "Principal"))
+    return frozenset(
+        key_id_of(name) for each in kinds.values() for name in _texts(each, "Principal")
+    )
 
 
-def _key_id(name: str) -> str:
+def key_id_of(name: str) -> str:
+    """Return the access key id in a principal's name or ARN. Raises MalformedPolicy."""
     if not name.startswith("arn:"):
         return name
     account, _, resource = name.removeprefix(_IAM_ARN).partition(":")

@@ -1,78 +1,31 @@
-"""Adds the statements of a preset to a bucket policy, finds them again, and removes them.
+"""Lists what a bucket policy gives each access key, and adds and removes presets.
 
-The policy text is the only record of a preset. Its statements have a Sid that starts with
-`GarageLite` and is derived from the access key and the prefix. All other statements keep their
-content and order. The functions are pure, and expect a policy that has already been validated.
+The policy is the only record of a preset (see grants.py). All other statements keep their content
+and order. The functions are pure, and expect a policy that has already been validated.
 """
 
 from __future__ import annotations
 
-import hashlib
 import json
-from collections.abc import Callable
-from dataclasses import dataclass
-from enum import StrEnum
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.access.actions import LISTINGS, ON_BUCKETS, ON_OBJECTS, WRITES
+from garage_lite.core.model.access.grants import Grant, Members, statements_of
+from garage_lite.core.model.access.parser import ARN, key_id_of
+from garage_lite.core.model.access.settings import compiled, policy_of
 from garage_lite.core.model.buckets import Bucket
 
-Statement = dict[str, Any]
-
-_SID: Final = "GarageLite"
-_ARN: Final = "arn:aws:s3:::"
-_LIST: Final = ("s3:ListBucket", "s3:ListBucketVersions")
-_READ: Final = (
-    "s3:GetObject",
-    "s3:GetObjectVersion",
-    "s3:GetObjectTagging",
-    "s3:GetObjectVersionTagging",
-)
-_ADD: Final = (
-    "s3:PutObject",
-    "s3:DeleteObject",
-    "s3:AbortMultipartUpload",
-    "s3:ListMultipartUploadParts",
-)
-_WRITE: Final = (
-    *_ADD,
-    "s3:DeleteObjectVersion",
-    "s3:PutObjectTagging",
-    "s3:DeleteObjectTagging",
-)
-_VAULT: Final = (
-    *_LIST,
-    *_READ,
-    *_ADD,
-    "s3:ListBucketMultipartUploads",
-    "s3:GetBucketLocation",
-    "s3:GetBucketVersioning",
-    "s3:GetBucketObjectLockConfiguration",
-    "s3:GetObjectRetention",
-    "s3:GetObjectLegalHold",
-)
-
-
-class Access(StrEnum):
-    READ = "read"
-    READ_WRITE = "read-write"
-    VAULT = "vault"
-
-
-@dataclass(frozen=True, slots=True)
-class Grant:
-    """What a preset lets one access key do."""
-
-    key_id: str
-    access: Access
-    prefix: str = ""
-    """Empty for a vault, and only for a vault."""
-
-    @property
-    def sid(self) -> str:
-        """The start of the Sid of each of the grant's statements."""
-        return _SID + hashlib.sha256(f"{self.key_id}/{self.prefix}".encode()).hexdigest()[:12]
+_KINDS: Final = {
+    "read": ON_OBJECTS - WRITES,
+    "list": LISTINGS,
+    "write": ON_OBJECTS & WRITES,
+    "read-settings": ON_BUCKETS - WRITES - LISTINGS,
+    "change-settings": ON_BUCKETS & WRITES,
+}
+"""The words that summarize a policy's actions."""
 
 
 def parse_prefix(text: str) -> str:
@@ -101,68 +54,33 @@ def format_prefix(prefix: str) -> str:
     return prefix if prefix.endswith("/") else f"{prefix}*"
 
 
-def statements_of(grant: Grant, bucket_name: str) -> list[Statement]:
-    """Return the statements that make up a grant. The first one determines the others."""
-    bucket = _ARN + bucket_name
-    objects = f"{bucket}/{grant.prefix}*"
-
-    def statement(name: str, effect: str = "Allow", **members: Any) -> Statement:
-        principal = {"AWS": grant.key_id}
-        return {"Sid": grant.sid + name, "Effect": effect, "Principal": principal, **members}
-
-    if grant.access is Access.VAULT:
-        # The Deny keeps the key harmless if it gets the write permission or another Allow later.
-        return [
-            statement("Vault", Action=list(_VAULT), Resource=[bucket, objects]),
-            statement("Limit", "Deny", NotAction=list(_VAULT), Resource=[bucket, objects]),
-        ]
-    may_write = grant.access is Access.READ_WRITE
-    actions = [*_READ, *_WRITE] if may_write else list(_READ)
-    in_prefix = {"StringLike": {"s3:prefix": f"{grant.prefix}*"}}
-    return [
-        statement("Write" if may_write else "Read", Action=actions, Resource=objects),
-        statement("List", Action=list(_LIST), Resource=bucket, Condition=in_prefix),
-        statement("Locate", Action="s3:GetBucketLocation", Resource=bucket),
-    ]
-
-
 def stored_text(bucket: Bucket) -> str | None:
     return None if bucket.policy.value is None else str(bucket.policy.value["text"])
 
 
 def grants_of(bucket: Bucket) -> list[Grant]:
     """Return the presets in the bucket's policy, including those of deleted keys."""
-    return grants_in(stored_text(bucket))
+    policy = policy_of(bucket)
+    return [grant for own in policy.presets.values() for grant in own.grants] if policy else []
 
 
-def grants_in(text: str | None) -> list[Grant]:
-    """Return the grants whose statements are all in the policy and have not been edited."""
-    if text is None or _SID not in text:
-        return []
-    statements = _statements(_load(text))
-    found = []
-    for statement in statements:
-        match _candidate(statement):
-            case (grant, name) if all(each in statements for each in statements_of(grant, name)):
-                found.append(grant)
-    return found
+def other_access(bucket: Bucket) -> dict[str, list[str]]:
+    """Return, by access key, the kinds of access that the policy gives it apart from presets.
 
-
-def _candidate(statement: Statement) -> tuple[Grant, str] | None:
-    """Return the grant that this could be the first statement of, and the bucket's name in it."""
-    match statement:
-        case {"Sid": str(sid), "Principal": {"AWS": str(key_id)}, "Resource": resource}:
-            pass
-        case _:
-            return None
-    match resource:
-        case [str(bucket), _] if sid.endswith("Vault"):
-            return Grant(key_id, Access.VAULT), bucket.removeprefix(_ARN)
-        case str() if sid.endswith(("Read", "Write")):
-            name, _, pattern = resource.removeprefix(_ARN).partition("/")
-            access = Access.READ if sid.endswith("Read") else Access.READ_WRITE
-            return Grant(key_id, access, pattern.removesuffix("*")), name
-    return None
+    Resources, conditions and Deny statements can narrow them.
+    """
+    policy = policy_of(bucket)
+    if policy is None:
+        return {}
+    found: dict[str, set[str]] = {}
+    for index, statement in enumerate(policy.statements):
+        for key_id in () if statement.deny else statement.named_keys:
+            if not policy.is_preset(index, key_id):
+                found.setdefault(key_id, set()).update(statement.actions)
+    return {
+        key_id: [kind for kind, actions in _KINDS.items() if actions & found[key_id]]
+        for key_id in sorted(found)
+    }
 
 
 def rewrite(
@@ -171,22 +89,49 @@ def rewrite(
     """Return the policy without the grants that `keep` rejects, and with `add`, which replaces the
     grant for the same key and prefix. Return None if no statement is left.
 
-    The remaining grants are rewritten with `bucket_name`, in case the bucket has been renamed.
+    The presets of other keys stay as they are, unless the bucket has been renamed.
     """
-    before = grants_in(text)
-    grants = {grant.sid: grant for grant in before if keep(grant)}
-    if add is not None:
-        grants[add.sid] = add
-    sids = (*grants, *(grant.sid for grant in before))
-    added = [each for grant in grants.values() for each in statements_of(grant, bucket_name)]
-    return edit_statements(
-        text, lambda found: [s for s in found if not str(s.get("Sid")).startswith(sids)] + added
-    )
+    presets = {} if text is None else compiled(text).presets
+
+    def edit(found: list[Members]) -> list[Members]:
+        changed = {
+            key_id: own
+            for key_id, own in presets.items()
+            if (add is not None and add.key_id == key_id)
+            or not all(map(keep, own.grants))
+            or any(ARN + bucket_name not in _json(found[index]) for index in own.statements)
+        }
+        grants = {one.sid: one for own in changed.values() for one in own.grants if keep(one)}
+        if add is not None:
+            grants[add.sid] = add
+        added = [each for grant in grants.values() for each in statements_of(grant, bucket_name)]
+        sids = {each["Sid"] for each in added}
+        kept = []
+        for index, members in enumerate(found):
+            key_ids = {key_id for key_id, own in changed.items() if index in own.statements}
+            if add is not None and str(members.get("Sid")).startswith(add.sid):
+                key_ids.add(add.key_id)  # an edited preset that is granted again
+            if (rest := _without_keys(members, key_ids)) is not None:
+                kept.append({n: v for n, v in rest.items() if n != "Sid" or str(v) not in sids})
+        return kept + added
+
+    return edit_statements(text, edit)
 
 
-def edit_statements(
-    text: str | None, edit: Callable[[list[Statement]], list[Statement]]
-) -> str | None:
+def _without_keys(members: Members, key_ids: Collection[str]) -> Members | None:
+    """Return the statement without these principals, or None if it has no others."""
+    if not key_ids or "Principal" not in members:
+        return members
+    principal = members["Principal"]
+    rest = {}
+    for kind, names in (principal if isinstance(principal, dict) else {"AWS": principal}).items():
+        listed = names if isinstance(names, list) else [names]
+        if others := [name for name in listed if key_id_of(str(name)) not in key_ids]:
+            rest[kind] = others
+    return {**members, "Principal": rest} if rest else None
+
+
+def edit_statements(text: str | None, edit: Callable[[list[Members]], list[Members]]) -> str | None:
     """Return the policy with the statements that `edit` returns, or None if there are none."""
     document = {"Version": "2012-10-17"} if text is None else _load(text)
     statements = edit(_statements(document))
@@ -206,7 +151,7 @@ def _load(text: str) -> dict[str, Any]:
     return document
 
 
-def _statements(document: dict[str, Any]) -> list[Statement]:
+def _statements(document: dict[str, Any]) -> list[Members]:
     found = document.get("Statement", [])
     return found if isinstance(found, list) else [found]
 

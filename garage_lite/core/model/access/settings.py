@@ -10,6 +10,7 @@ from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.limits import BUCKET_POLICY_CACHE_BYTES
 from garage_lite.core.model.access import actions
 from garage_lite.core.model.access.conditions import PREFIX, Facts
+from garage_lite.core.model.access.grants import PresetPolicy
 from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.wildcard import Patterns, is_simple
@@ -26,7 +27,9 @@ PRIVATE: Final = "private"
 AUTHENTICATED_READ: Final = "authenticated-read"
 """The canned ACL that lets every access key list a bucket."""
 
-_DENY_ALL: Final = Policy([Statement(True, True, frozenset(), actions.ALL, True, Patterns("*"))])
+_DENY_ALL: Final = PresetPolicy(
+    [Statement(True, True, frozenset(), actions.ALL, True, Patterns("*"))]
+)
 _PUBLIC_ACTIONS: Final = frozenset([actions.GET_OBJECT, actions.LIST_BUCKET, actions.GET_LOCATION])
 
 
@@ -84,12 +87,12 @@ class _PolicyCache:
     """Compiled policies by text. The oldest are dropped when the texts exceed their budget."""
 
     def __init__(self) -> None:
-        self.policies: dict[str, Policy] = {}
+        self.policies: dict[str, PresetPolicy] = {}
         self._size = 0
 
-    def add(self, text: str) -> Policy:
+    def add(self, text: str) -> PresetPolicy:
         try:
-            policy = parse_policy(text)
+            policy = PresetPolicy(parse_policy(text).statements)
         except MalformedPolicy:
             policy = _DENY_ALL  # written by a later version, and it may deny anything
         self._size += len(text)
@@ -104,7 +107,12 @@ class _PolicyCache:
 _CACHE: Final = _PolicyCache()
 
 
-def policy_of(bucket: Bucket) -> Policy | None:
+def compiled(text: str) -> PresetPolicy:
+    """Return the compiled form of a stored policy."""
+    return _CACHE.policies.get(text) or _CACHE.add(text)
+
+
+def policy_of(bucket: Bucket) -> PresetPolicy | None:
     """Return the bucket's compiled policy, if it has one."""
     document: PolicyDocument | None = bucket.policy.value
     if document is None:

@@ -26,6 +26,9 @@ class Statement:
     objects: Patterns
     not_resource: bool = False
     conditions: tuple[Condition, ...] = ()
+    sid: str = ""
+    bucket_names: frozenset[str] = frozenset()
+    """The names by which the resources call the bucket."""
 
     def applies(self, key: str | None, facts: Facts) -> bool:
         """Return whether resource and conditions match. `key` is None for the bucket itself."""
@@ -36,6 +39,14 @@ class Statement:
             if self.deny if found is None else not condition.holds(found):
                 return False
         return True
+
+    @property
+    def named_keys(self) -> frozenset[str]:
+        """The access keys that the statement is for, as principals or by `aws:userid`."""
+        if not self.everyone:
+            return self.key_ids
+        tests = [c for c in self.conditions if c.excludes_public and c.key == "aws:userid"]
+        return frozenset(value for test in tests for value in test.values)
 
     @property
     def is_public(self) -> bool:

@@ -13,9 +13,8 @@ from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, MalformedPolicy, NoSuchBucket, OperationAborted
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.access.grants import Access, Grant
 from garage_lite.core.model.access.presets import (
-    Access,
-    Grant,
     format_prefix,
     grants_of,
     parse_prefix,
