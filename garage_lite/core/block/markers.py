@@ -143,14 +143,18 @@ def marker_id(path: str, text: str) -> bytes:
     if int(format) > FORMAT:
         raise DataDirError(
             f"{path} was written by a newer version of Garage Lite (format {format}, this version "
-            f"knows {FORMAT}); install the newer version"
+            f"knows {FORMAT}); install the newer version. If no newer version has ever run here, "
+            f"{marker} is damaged: replace it with an empty file"
         )
     try:
         id = bytes.fromhex(fields.get("id", ""))
     except ValueError:
         id = b""
     if len(id) != ID_BYTES:
-        raise DataDirError(f"{marker} is damaged: its id can't be read; restore that file")
+        raise DataDirError(
+            f"{marker} is damaged: its id can't be read; if {path} is the right directory, "
+            "restore that file or replace it with an empty one"
+        )
     return id
 
 
@@ -210,8 +214,8 @@ def _identity(
         if here.marker is None and known is not None and was_made:
             raise DataDirError(
                 f"the data of {path} was not found: its marker {path}/{MARKER_NAME} is missing. "
-                "Is its disk mounted? If the disk was replaced by an empty one, create an empty "
-                "file of that name and start again"
+                "Is its disk mounted? If the disk was replaced by an empty one, or only the "
+                "marker is lost, create an empty file of that name and start again"
             )
         if directory.read_only:
             raise DataDirError(

@@ -99,13 +99,12 @@ def repair(found: ExaminedStore, rebuild: Rebuild | None = None) -> list[str]:
             raise
         return [] if manifest is None else done + _commit(found, manifest)
     except OSError as error:
-        hint = ""
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
-            hint = (
-                ". Nothing was lost by the attempt. Free some space on that disk, or copy the"
-                " directory to a larger one, and repair again"
-            )
-        raise StorageFailed(f"{found.directory} could not be repaired: {error}{hint}") from error
+            raise StorageFailed(
+                f"the disk of {found.directory} has no room for the repair. Free some space, or"
+                " copy the directory to a larger disk, and repair again"
+            ) from error
+        raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
 
 
 def _prepare(found: ExaminedStore, rebuild: Rebuild | None) -> tuple[LsmManifest | None, list[str]]:
@@ -129,7 +128,7 @@ def _prepare(found: ExaminedStore, rebuild: Rebuild | None) -> tuple[LsmManifest
     sequence = found.manifest.sequence
     if runs or found.damaged_logs or found.possible_losses:
         sstables = [*runs, *_write_memtable(found, flush_number, found.memtable), *sstables]
-        sequence = found.sequence + bool(runs)
+        sequence = found.sequence  # A higher one would hide that the WAL has lost its end.
         done.append(f"the {len(found.memtable)} rows of the log were written to a segment")
     elif not (found.rewrite or found.gaps):
         return None, []
