@@ -166,6 +166,8 @@ MEMORY_SMALL_BLOCKS: Final = 2 * MIB
 MEMORY_LISTING_CHUNKS: Final = 2 * MIB
 """Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys."""
 MEMORY_INDEX_CACHE: Final = 6 * MIB
+MEMORY_BLOOM_FILTERS: Final = 2 * MIB
+"""Bloom filters of about a million rows. Those of further SSTables are mapped from their files."""
 MEMORY_MEMTABLE: Final = 6 * MIB
 """Size of each of the two memtables: the active one and the one being flushed."""
 MEMORY_COMMIT: Final = COMMIT_QUEUE_BYTES_MAX
@@ -214,6 +216,7 @@ if (
     + MEMORY_SMALL_BLOCKS
     + MEMORY_LISTING_CHUNKS
     + MEMORY_INDEX_CACHE
+    + MEMORY_BLOOM_FILTERS
     + 2 * MEMORY_MEMTABLE
     + MEMORY_COMMIT
     + MEMORY_BACKGROUND
