@@ -45,6 +45,7 @@ from garage_lite.web.http.connection import StrictConnection
 from garage_lite.web.http.fallback import PlainConnection
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
+from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.i18n import request_language
@@ -108,7 +109,7 @@ class AdminEndpoint:
         begun_us = clock.monotonic_us()
         name, span = metric_label(request), None
         if self._tracer is not None:
-            attributes = {"method": request.method, "uri": request.path}
+            attributes = {"method": request.method, "uri": redacted(request.path)}
             traceparent = request.headers.get(TRACEPARENT)
             span = self._tracer.request(f"{self._title} {name}", attributes, traceparent)
         response = await self._respond(request)
@@ -124,7 +125,7 @@ class AdminEndpoint:
         except AdminError as error:
             return self._error(request, error)
         except Exception:
-            log.exception("%s %s failed", request.method, request.path)
+            log.exception("%s %s failed", request.method, redacted(request.path))
             details = AdminError(
                 "InternalError", "An internal error occurred. See the node's log for details."
             )

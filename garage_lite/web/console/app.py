@@ -78,6 +78,7 @@ from garage_lite.web.console.wizard import (
     restore,
     storage,
 )
+from garage_lite.web.http.redaction import redacted
 
 log = logging.getLogger(__name__)
 
@@ -185,7 +186,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
     except ConnectionError:
         raise
     except Exception:
-        log.exception("%s %s failed", request.method, request.path)
+        log.exception("%s %s failed", request.method, redacted(request.path))
         internal_error = AdminError(
             "InternalError", "An internal error occurred. See the node's log for details."
         )

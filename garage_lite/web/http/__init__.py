@@ -12,5 +12,6 @@ do.
     origin      the client's address and use of TLS, also behind a proxy
     response    responses and the functions that write them
     middleware  request ids, error handling, logging and tracing
+    redaction   removes secrets from request targets, for logs and traces
     tls         reloadable TLS certificates
 """

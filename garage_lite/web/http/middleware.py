@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Callable
 from itertools import chain
 from typing import Final, Protocol
@@ -20,6 +19,7 @@ from garage_lite.core.limits import HEADER_BYTES_MAX
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
+from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import HttpExchange, SentResponse
 from garage_lite.web.http.response import HttpResponse, send, send_rest
 
@@ -31,11 +31,6 @@ UNKNOWN: Final = "Unknown"
 _ID_MASK: Final = (1 << 64) - 1
 _KEEP_ALIVE: Final = SentResponse(keep_alive=True)
 _CLOSE: Final = SentResponse(keep_alive=False)
-
-_SECRET_PARAMETERS = re.compile(r"(x-amz-[^=&]*|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE)
-SHARE_PATH: Final = "/_s/"
-"""The start of a share link's path. The token that follows is a secret."""
-_SHARE_TOKEN: Final = re.compile(rf"(?<={SHARE_PATH})[A-Za-z2-7]{{16,}}")
 
 
 class Service(Protocol):
@@ -211,10 +206,7 @@ def request_line(
 
     `sent` is the number of response body bytes. `note` describes the error, or is empty.
     """
-    if "?" in target:
-        target = _SECRET_PARAMETERS.sub(r"\1=...", target)
-    if SHARE_PATH in target:
-        target = _SHARE_TOKEN.sub("...", target)
+    target = redacted(target)
     if not target.isascii():
         target = target.encode("ascii", "backslashreplace").decode()
     ended = f" {note}" if note else ""
@@ -252,7 +244,7 @@ class TracedService:
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Handle the request in a span. The span omits the query, which may contain a signature."""
-        uri = _SHARE_TOKEN.sub("...", exchange.target.partition("?")[0])
+        uri = redacted(exchange.target.partition("?")[0])
         attributes = {"method": exchange.method, "uri": uri}
         header = exchange.headers.get(TRACEPARENT)
         span = self._tracer.request(self._title, attributes, header)

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.metrics import Labels, RequestMetrics
-from garage_lite.web.http.middleware import SERVER, SHARE_PATH, UNKNOWN
+from garage_lite.web.http.middleware import SERVER, UNKNOWN
 from garage_lite.web.http.origin import Environment
+from garage_lite.web.http.redaction import SHARE_PATH
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.http.server import HttpListener, open_listener

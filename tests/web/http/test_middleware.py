@@ -29,3 +29,30 @@ def test_the_line_of_a_request() -> None:
 )
 def test_targets_are_shown_without_secrets_and_in_ascii(target: str, shown: str) -> None:
     assert line(target).split()[1] == shown
+
+
+TOKEN = "abcdefghijklmnopqrstuvwxyz"
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        *(f"{start}{TOKEN}" for start in ("/_s/", "/%5Fs/", "/%5f%73/", "/_S/", "/%255Fs/")),
+        *(f"{start}{TOKEN}" for start in ("//_s//", "/_s%2F", "/_s?", "/_s/?", "/_s/%20", "/_s\\")),
+        *(f"{start}{TOKEN}" for start in ("http://host/%5Fs/", "/b/_s/", "/b?to=%2F_s%2F")),
+        f"/_s/{TOKEN[:13]}%0D%0A{TOKEN[13:]}",
+        f"/_s/%61{TOKEN[1:]}.",
+        *(f"/b/k?{name}={TOKEN}" for name in ("%58-Amz-Signature", "X%2DAmz-Signature")),
+        *(f"/b/k?{name}={TOKEN}" for name in ("Signatur%65", "%53ignature")),
+        f"/b/k%3FX-Amz-Signature%3D{TOKEN}",
+    ],
+)
+def test_no_spelling_of_a_secret_is_logged(target: str) -> None:
+    assert not any(TOKEN[start : start + 4] in line(target) for start in range(len(TOKEN) - 3))
+
+
+@pytest.mark.parametrize(
+    "target", ["/b/my_s/k", "/b/_s/k", "/b/_static/" + TOKEN, "/b/a%20b=c?d=e"]
+)
+def test_other_names_are_logged_in_full(target: str) -> None:
+    assert line(target).split()[1] == target

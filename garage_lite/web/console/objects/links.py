@@ -15,7 +15,7 @@ from aiohttp import web
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX, SHARE_LINKS_MAX
 from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.settings import permits
+from garage_lite.core.model.access.settings import Block, blocks, permits
 from garage_lite.core.store.share_links import (
     TOKEN_BYTES,
     ShareLink,
@@ -32,7 +32,7 @@ from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
 from garage_lite.web.console.objects.share import stored_facts
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.http.middleware import SHARE_PATH
+from garage_lite.web.http.redaction import SHARE_PATH
 from garage_lite.web.s3.protocol.signature import ANONYMOUS
 
 
@@ -44,6 +44,8 @@ async def create_link(ctx: RequestContext) -> web.StreamResponse:
     version = await ctx.node.s3.objects.head(bucket.id, key)
     if version.meta.needs_customer_key:
         raise AdminError("InvalidRequest", ctx.t("links.customer_key"))
+    if blocks(bucket, Block.POLICY):
+        raise AdminError("InvalidRequest", ctx.t("links.blocked"))
     if not admin.features.supports(Feature.SHARE_LINKS):
         ctx.is_audited = False
         return as_json(None)

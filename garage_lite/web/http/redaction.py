@@ -1,0 +1,45 @@
+"""Removes share tokens and signatures from request targets, for logs and traces.
+
+A server decodes a target before it uses it, so a secret works however it is percent-encoded. A link
+that was damaged on its way is refused, but still contains its token.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+SHARE_PATH: Final = "/_s/"
+"""The start of a share link's path. The token that follows is a secret."""
+
+
+def _any_spelling(characters: str) -> str:
+    """Return a pattern for one of the characters, plain or percent-encoded, even repeatedly."""
+    codes = "|".join(f"{ord(each):02x}" for each in characters)
+    return f"(?:[{re.escape(characters)}]|%(?:25){{0,3}}(?:{codes}))"
+
+
+_SLASH, _NAME = _any_spelling("/\\"), _any_spelling("_") + _any_spelling("sS")
+_LINK: Final = re.compile(
+    rf"(^(?:\w+://[^/]*)?{_SLASH}+{_NAME}(?:{_SLASH}|(?![\w-]))|{_SLASH}{_NAME}{_SLASH}(?=[^?]{{16}}))"
+    r"\??[^?]+",
+    re.IGNORECASE,
+)
+"""A link as the whole path, or inside another path or a parameter if it is long enough."""
+_PARAMETERS: Final = re.compile(
+    r"((?:x-amz-|%)[^=&]{0,64}|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE
+)
+"""Parameters that may be secret. Every name with an encoded character counts."""
+_ENCODED_SIGNATURE: Final = re.compile(r"(Signature%(?:25){0,3}3D)[^&]*", re.IGNORECASE)
+
+
+def redacted(target: str) -> str:
+    """Return a request target with `...` in place of its secrets."""
+    if "%" in target:
+        target = _ENCODED_SIGNATURE.sub(r"\1...", _LINK.sub(r"\1...", target))
+    elif "_s" in target or "_S" in target:
+        target = _LINK.sub(r"\1...", target)
+    if "?" in target:
+        path, _, query = target.partition("?")
+        target = path + "?" + _PARAMETERS.sub(r"\1=...", query)
+    return target
