@@ -11,6 +11,7 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     BITS,
     NOT_SIGNED,
@@ -215,7 +216,7 @@ async def _dispatch(
     body = None
     try:
         if request.checks_object:
-            await check_object(context, request)
+            await check_object(context, RequestFacts(request))
         if request.method in _WITH_BODY and request.form is None:
             request.body = body = _body(request, stream, send_continue)
         return await handler(context, request)
@@ -317,11 +318,13 @@ def authorize(context: S3Context, request: S3Request) -> None:
     key_id = request.verified.key.id
     request.bucket = bucket = context.directory.resolve(request.bucket_name, key_id)
     granted = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
-    if not granted or bucket.policy.value is not None or bucket.documents.entries:
+    # Without a policy, the permission includes all that a read or an ordinary write implies.
+    implies_more = not request.is_ordinary and right is _WRITE
+    if not granted or bucket.policy.value is not None or implies_more:
         check_access(request, bucket, key_id, granted)
         if request.query and request.is_anonymous:
             _check_overrides(request)
-        if request.operation.name in acl.CREATES_OBJECT:
+        if implies_more and request.operation.name in acl.CREATES_OBJECT:
             acl.check_upload(request)
     if _EXPECTED_OWNER in request.headers:
         check_owner(request, request.bucket, _EXPECTED_OWNER)

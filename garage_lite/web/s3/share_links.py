@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.settings import permits
+from garage_lite.core.model.access.settings import Block, blocks, permits
 from garage_lite.core.store.objects.sse_c import check_key
 from garage_lite.core.store.share_links import find_link
 from garage_lite.web.http.response import HttpResponse
@@ -47,13 +47,16 @@ async def serve_link(context: S3Context, request: S3Request) -> HttpResponse:
     link = find_link(context.directory, token, context.clock.now_us() // 1000)
     if link is None:
         return _refusal(request, 404, "NoSuchKey", "links.invalid")
-    bucket, facts = context.directory.bucket_by_id(link.bucket_id), RequestFacts(request)
+    bucket = context.directory.bucket_by_id(link.bucket_id)
+    if blocks(bucket, Block.POLICY):
+        return _refusal(request, 403, "AccessDenied", "links.blocked")
     try:
-        version = facts.version = await context.objects.head(bucket.id, link.key.encode())
+        version = await context.objects.head(bucket.id, link.key.encode())
     except NoSuchKey:
         version = None
     if version is None or version.etag_text != link.etag:
         return _refusal(request, 404, "NoSuchKey", "links.file_gone")
+    facts = RequestFacts(request, (bucket, link.key.encode(), None)).load(version)
     if not permits(bucket, GET_OBJECT, ANONYMOUS.key.id, link.key, facts.get, granted=True):
         return _refusal(request, 403, "AccessDenied", "links.denied")
     check_key(version.meta.encryption, None)

@@ -1,7 +1,8 @@
 """Decides which objects a website may serve.
 
 A website needs no Allow statement, because switching it on makes the bucket's objects public. Deny
-statements, the ACL `private` and RestrictPublicBuckets take that away again.
+statements, the ACL `private` and RestrictPublicBuckets take that away again. A missing
+object is refused like an existing one, so that the response does not reveal which names exist.
 """
 
 from __future__ import annotations
@@ -9,7 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PRIVATE, Block, blocks, permits
+from garage_lite.core.model.access.settings import (
+    ACL_ATTRIBUTE,
+    PRIVATE,
+    Block,
+    blocks,
+    permits,
+    policy_of,
+)
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.web.http.origin import Environment
@@ -19,8 +27,8 @@ from garage_lite.web.s3.protocol.operations import OPERATIONS
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.signature import ANONYMOUS
 
-ReadCheck = Callable[[bytes, ObjectVersion], bool]
-"""Returns whether the visitor may read a version of a key."""
+ReadCheck = Callable[[bytes, ObjectVersion | None], bool]
+"""Returns whether the visitor may read a version of a key, or learn that the key has none."""
 
 
 def read_check(
@@ -32,12 +40,14 @@ def read_check(
     request = S3Request("GET", "/", exchange.headers, None)
     request.verified, request.operation = ANONYMOUS, OPERATIONS["GetObject"]
     request.connection, request.environment = exchange.protocol, environment
-    facts = RequestFacts(request)
+    visitor = request.key_id
+    policy, is_open = policy_of(bucket), not blocks(bucket, Block.POLICY)
 
-    def may_read(key: bytes, version: ObjectVersion) -> bool:
-        facts.version = version
-        granted = version.attributes.get(ACL_ATTRIBUTE) != PRIVATE
-        granted = granted and not blocks(bucket, Block.POLICY)
-        return permits(bucket, GET_OBJECT, request.key_id, key.decode(), facts.get, granted=granted)
+    def may_read(key: bytes, version: ObjectVersion | None) -> bool:
+        facts, name = RequestFacts(request, (bucket, key, None)), key.decode()
+        if version is None and policy and policy.may_deny(GET_OBJECT, visitor, name, facts.get):
+            return False
+        granted = is_open and (version is None or version.attributes.get(ACL_ATTRIBUTE) != PRIVATE)
+        return permits(bucket, GET_OBJECT, visitor, name, facts.load(version).get, granted=granted)
 
     return may_read

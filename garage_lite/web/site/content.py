@@ -40,8 +40,11 @@ class PageRequest:
     may_read: ReadCheck | None = None
 
 
-async def has_object(objects: Objects, bucket: BucketId, key: bytes) -> bool:
-    return await find(objects, bucket, key) is not None
+async def has_readable_object(
+    objects: Objects, bucket: BucketId, key: bytes, may_read: ReadCheck | None
+) -> bool:
+    version = await find(objects, bucket, key)
+    return version is not None and (may_read is None or may_read(key, version))
 
 
 async def find(objects: Objects, bucket: BucketId, key: bytes) -> ObjectVersion | None:
@@ -59,14 +62,14 @@ async def serve_page(
 ) -> HttpResponse | None:
     """Return the response that serves the object, or None if it does not exist.
 
-    Raises NotAllowedHere for an object encrypted with SSE-C, S3Error for a failed condition or an
-    unsatisfiable range, and Unavailable.
+    Raises AccessDenied, NotAllowedHere for an object encrypted with SSE-C, S3Error for a failed
+    condition or an unsatisfiable range, and Unavailable.
     """
     page = await find(objects, bucket, request.key)
-    if page is None:
-        return None
     if request.may_read is not None and not request.may_read(request.key, page):
         raise AccessDenied
+    if page is None:
+        return None
     check_key(page.meta.encryption, None)
     stored = dict(page.meta.headers)
     if REDIRECT_LOCATION_HEADER in stored and request.status == 200:

@@ -8,7 +8,7 @@ that is not a website.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final
@@ -38,7 +38,7 @@ from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.site.access import ReadCheck, read_check
-from garage_lite.web.site.content import PageRequest, has_object, serve_page
+from garage_lite.web.site.content import PageRequest, has_readable_object, serve_page
 from garage_lite.web.site.error_page import error_headers, error_page
 from garage_lite.web.site.host import bucket_name, read_target
 
@@ -150,10 +150,9 @@ class SiteService:
         """
         document = bucket.website.value
         try:
-            for step in steps(document, target):
-                reply = await self._try_step(bucket, step, exchange)
-                if reply is not None:
-                    return reply
+            reply = await self._first_reply(bucket, steps(document, target), exchange)
+            if reply is not None:
+                return reply
         except Exception as error:
             # The steps already cover the routing rules for 404. A failed condition or range is not
             # an error of the page.
@@ -169,16 +168,34 @@ class SiteService:
             return reply
         raise NoSuchKey
 
+    async def _first_reply(
+        self, bucket: Bucket, remaining: Iterator[RoutingStep], exchange: HttpExchange
+    ) -> HttpResponse | None:
+        """Try the steps in order. A refused name may still be a folder with a readable index."""
+        for step in remaining:
+            try:
+                reply = await self._try_step(bucket, step, exchange)
+            except AccessDenied:
+                folder = next(remaining, None)
+                if not isinstance(folder, RedirectStep) or not folder.if_exists:
+                    raise
+                if (reply := await self._try_step(bucket, folder, exchange)) is None:
+                    raise
+            if reply is not None:
+                return reply
+        return None
+
     async def _try_step(
         self, bucket: Bucket, step: RoutingStep, exchange: HttpExchange
     ) -> HttpResponse | None:
         """Return the response of one step, or None if its object does not exist."""
         objects = self._context.objects
+        may_read = read_check(bucket, exchange, self._environment)
         if isinstance(step, RedirectStep):
-            if step.if_exists and not await has_object(objects, bucket.id, step.if_exists):
+            index = step.if_exists
+            if index and not await has_readable_object(objects, bucket.id, index, may_read):
                 return None
             return HttpResponse(step.status, [("Location", step.location)])
-        may_read = read_check(bucket, exchange, self._environment)
         return await serve_page(objects, bucket.id, page_request(step, exchange, may_read))
 
     async def _error_document(

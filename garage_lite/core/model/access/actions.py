@@ -53,3 +53,19 @@ ON_BUCKETS: Final = LISTINGS | _actions(
 ALL: Final = ON_OBJECTS | ON_BUCKETS
 WRITES: Final = frozenset(name for name in ALL if not name.startswith(("s3:Get", "s3:List")))
 """Actions that change an object or a setting."""
+VERSIONED: Final = {
+    f"s3:{verb}Object{rest}": f"s3:{verb}ObjectVersion{rest}"
+    for verb, subresources in (
+        ("Get", ("", "Acl", "Attributes", "Tagging")),
+        ("Put", ("Acl", "Tagging")),
+        ("Delete", ("", "Tagging")),
+    )
+    for rest in subresources
+}
+"""The action that applies instead if a request names a version."""
+ALSO_DENIED: Final = {plain: frozenset([other]) for plain, other in VERSIONED.items()} | {
+    LIST_BUCKET: LISTINGS
+}
+"""The actions that a Deny of an action also covers, because they reach the same data.
+
+AWS keeps them apart, but there each must be granted. Here a key's permissions include them all."""

@@ -119,11 +119,6 @@ class Condition:
         return self.operator == "StringEquals" and self.key == "aws:userid"
 
 
-def no_facts(key: str) -> Sequence[str]:
-    """The `Facts` for a policy without conditions."""
-    return ()
-
-
 def compile_condition(name: str, key_name: str, values: Sequence[str]) -> Condition:
     """Compile the test of a key with the operator `name`. Raises MalformedPolicy."""
     family, slash, tag = key_name.partition("/")

@@ -154,6 +154,7 @@ def _statement(members: Any, bucket_names: Collection[str] | None) -> Statement:
         objects=Patterns(objects),
         not_resource=not_resource,
         conditions=_conditions(members.get("Condition"), named & applicable),
+        not_action=not_action,
         sid=str(members.get("Sid", "")),
         bucket_names=frozenset(
             arn.removeprefix(ARN).partition("/")[0].removesuffix("*")

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.conditions import EXISTING_TAG, REQUEST_TAG, Condition, Facts
+from garage_lite.core.model.access.actions import ALSO_DENIED, GET_OBJECT
+from garage_lite.core.model.access.conditions import Condition, Facts
 from garage_lite.core.model.access.wildcard import Patterns
 
 
@@ -29,6 +29,14 @@ class Statement:
     sid: str = ""
     bucket_names: frozenset[str] = frozenset()
     """The names by which the resources call the bucket."""
+    not_action: bool = False
+    """Whether `actions` are those that the statement does not name."""
+
+    @property
+    def covered_actions(self) -> frozenset[str]:
+        if not self.deny or self.not_action:
+            return self.actions
+        return self.actions.union(*(ALSO_DENIED.get(action, ()) for action in self.actions))
 
     def applies(self, key: str | None, facts: Facts) -> bool:
         """Return whether resource and conditions match. `key` is None for the bucket itself."""
@@ -61,26 +69,18 @@ class Policy:
     __slots__ = (
         "_allows",
         "_denies",
-        "has_conditions",
         "is_public",
         "readable_prefixes",
         "statements",
-        "tests_existing_tags",
-        "tests_request_tags",
     )
 
     def __init__(self, statements: Sequence[Statement]) -> None:
         self.statements = tuple(statements)
         self._denies = _by_action(each for each in statements if each.deny)
         self._allows = _by_action(each for each in statements if not each.deny)
-        self.has_conditions = any(each.conditions for each in statements)
         self.is_public = any(each.is_public for each in statements)
         self.readable_prefixes = self._readable_prefixes()
         """By access key, prefixes under which GetObject is allowed whatever the request says."""
-        self.tests_existing_tags = self._actions_testing(EXISTING_TAG)
-        """The actions whose outcome depends on the tags of the stored object."""
-        self.tests_request_tags = self._actions_testing(REQUEST_TAG.removesuffix("/"))
-        """The actions whose outcome depends on the tags in the request."""
 
     def _readable_prefixes(self) -> dict[str, tuple[str, ...]]:
         found: dict[str, tuple[str, ...]] = {}
@@ -92,17 +92,29 @@ class Policy:
                     found[key_id] = found.get(key_id, ()) + each.objects.prefixes
         return found
 
-    def _actions_testing(self, prefix: str) -> frozenset[str]:
-        return frozenset(
-            action
-            for statement in self.statements
-            if any(condition.key.startswith(prefix) for condition in statement.conditions)
-            for action in statement.actions
-        )
-
     def mentions(self, action: str, key_id: str) -> bool:
         """Return whether an Allow statement covers the action and key, under some condition."""
         return any(each.everyone or key_id in each.key_ids for each in self._allows.get(action, ()))
+
+    def denies_by_name(self, action: str, key_id: str, key: str, facts: Facts) -> bool:
+        """Return whether a Deny matches that has the action in `Action`.
+
+        A Deny with `NotAction`, such as that of a vault, only limits what can be allowed.
+        """
+        return any(
+            (key_id in each.key_ids) != each.everyone and each.applies(key, facts)
+            for each in self._denies.get(action, ())
+            if not each.not_action
+        )
+
+    def may_deny(self, action: str, key_id: str, key: str, facts: Facts) -> bool:
+        """Return whether a Deny would match for some values of the facts that are not known."""
+        return any(
+            (key_id in each.key_ids) != each.everyone
+            and each.objects.matches(key) != each.not_resource
+            and all((found := facts(c.key)) is None or c.holds(found) for c in each.conditions)
+            for each in self._denies.get(action, ())
+        )
 
     def permits(
         self,
@@ -132,6 +144,6 @@ class Policy:
 def _by_action(statements: Iterable[Statement]) -> dict[str, list[Statement]]:
     index: dict[str, list[Statement]] = {}
     for statement in statements:
-        for action in statement.actions:
+        for action in statement.covered_actions:
             index.setdefault(action, []).append(statement)
     return index

@@ -6,8 +6,8 @@ mismatch        the error for a wrong signature, with a likely cause
 sigv2           Signature Version 2, in a header or a presigned URL
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
-lock_headers    the Object Lock headers, and the permissions that they need
-actions         the policy action of each operation
-facts           the values that a bucket policy's conditions test
+lock_headers    the Object Lock headers of requests
+actions         the table of the actions that each operation implies
+facts           the values that this table and a bucket policy's conditions test
 permissions     what a requester may do
 """

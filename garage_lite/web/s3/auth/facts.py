@@ -1,40 +1,68 @@
-"""The values of a request that the conditions of a bucket policy can test."""
+"""What a request does to one target, as the rules of actions.py and a policy's conditions see it.
+
+Some values become known only after the request has been dispatched: the stored object, the tags in
+a body, and the source of a copy. Until then, a condition on them gets None, which refuses nothing.
+The code that learns such a value sets it here, and authorizes the request again.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Final
-from urllib.parse import unquote_plus
 
 from garage_lite.core.model.access import conditions
-from garage_lite.core.model.access.actions import LISTINGS
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import Tags, from_attributes
-from garage_lite.web.s3.auth.actions import ACTIONS
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
 
 _HEADERS: Final = {"aws:referer": "referer", "aws:useragent": "user-agent"}
 _CONTINUES_UPLOAD: Final = frozenset(["UploadPart", "UploadPartCopy", "CompleteMultipartUpload"])
 """The headers and tags of these operations' object were checked in CreateMultipartUpload."""
+_COPIES: Final = frozenset(["CopyObject", "UploadPartCopy"])
+_LISTINGS: Final = frozenset(
+    ["HeadBucket", "ListObjects", "ListObjectsV2", "ListObjectVersions", "ListMultipartUploads"]
+)
 
 
 class RequestFacts:
-    """The `Facts` of a request. A value is computed only when a condition asks for it."""
+    """The `Facts` of a request about one target. A value is computed only when it is asked for."""
 
-    __slots__ = ("_request", "overrides", "tags", "version")
+    source: RequestFacts | None = None
+    """The source of a copy, once it has been resolved."""
+    is_source = False
+    version: ObjectVersion | None = None
+    """The stored object, or None if it is missing or not loaded."""
+    is_loaded = False
+    needs_version = False
+    """Whether a decision asked about the stored object before it was loaded."""
+    tags: Tags | None = None
+    """The tags in the request's body."""
+    etag: str | None = None
+    """The condition of one entry of DeleteObjects."""
+    prefix: str | None = None
+    """Replaces the request's own `s3:prefix`."""
 
-    def __init__(self, request: S3Request) -> None:
-        self._request = request
-        self.version: ObjectVersion | None = None
-        """The stored object, if the policy tests its tags."""
-        self.tags: Tags | None = None
-        """The tags in the request's body."""
-        self.overrides: Mapping[str, str | None] | None = None
-        """Values for a check of something other than what the request's URL names."""
+    def __init__(
+        self, request: S3Request, target: tuple[Bucket, bytes, str | None] | None = None
+    ) -> None:
+        """`target` is a bucket, a key and a version id. By default, they are those of the URL."""
+        self.request = request
+        self.headers: Mapping[str, str] = request.object_headers
+        self.bucket, self.key, self.version_id = target or (
+            request.bucket,
+            request.key,
+            request.query.get("versionId") or None,
+        )
+
+    def load(self, version: ObjectVersion | None) -> RequestFacts:
+        """Set the stored object, which is None if it is missing, and return these facts."""
+        self.version, self.is_loaded, self.needs_version = version, True, False
+        return self
 
     def get(self, key: str) -> Sequence[str] | None:
-        request = self._request
+        request = self.request
         if key == conditions.SOURCE_IP:
             value = request.environment.origin(request.connection, request.header).address
         elif key == "aws:securetransport":
@@ -42,51 +70,103 @@ class RequestFacts:
             value = "true" if secure else "false"
         elif key in _HEADERS:
             value = request.header(_HEADERS[key])
-        elif self.overrides is not None and key in self.overrides:
-            value = self.overrides[key]
         elif key.startswith("aws:"):
             value = self._global(key)
+        elif key == conditions.PREFIX and self.prefix is not None:
+            value = self.prefix
         elif key in conditions.LISTING_KEYS:
-            lists = ACTIONS[request.operation.name] in LISTINGS
+            lists = request.operation.name in _LISTINGS
             value = request.query.get(key.removeprefix("s3:")) if lists else None
         elif key == "s3:versionid":
-            value = request.query.get("versionId") or None
+            value = self.version_id
         elif key == conditions.COPY_SOURCE:
-            copies = request.operation.name in ("CopyObject", "UploadPartCopy")
-            source = request.header("x-amz-copy-source") if copies else None
-            value = source and unquote_plus(source).lstrip("/")
+            return self._source_names()
         elif key.startswith(conditions.EXISTING_TAG):
-            tags = from_attributes(self.version.attributes) if self.version else ()
-            value = dict(tags).get(key.removeprefix(conditions.EXISTING_TAG))
+            return _tag_value(self.stored_tags(), key.removeprefix(conditions.EXISTING_TAG))
         else:
             return self._of_new_object(key)
         return () if value is None else (value,)
 
     def _global(self, key: str) -> str | None:
-        request = self._request
+        request = self.request
         if key == "aws:userid":
             return None if request.is_anonymous else request.verified.key.id
         return str(request.environment.clock.now_us() // 1_000_000)
 
-    def _of_new_object(self, key: str) -> Sequence[str] | None:
-        if self._request.operation.name in _CONTINUES_UPLOAD:
+    def _source_names(self) -> Sequence[str] | None:
+        """Return every spelling of a copy's source: by each alias, with and without its version."""
+        if self.request.operation.name not in _COPIES:
+            return ()
+        source = self if self.is_source else self.source
+        if source is None:
             return None
-        if key == conditions.REQUEST_TAG_KEYS:
-            return [tag.key for tag in self.request_tags()]
-        if key in conditions.UPLOAD_HEADER_KEYS:
-            value = self._request.object_headers.get(key.removeprefix("s3:"))
-        else:
-            value = dict(self.request_tags()).get(key.removeprefix(conditions.REQUEST_TAG))
-        return () if value is None else (value,)
+        buckets = [name for name, _ in source.bucket.aliases.items()]
+        local = self.request.access_key.local_aliases
+        buckets += [name for name, target in local.items() if target == source.bucket.id.hex()]
+        names = [f"{bucket}/{source.key.decode()}" for bucket in buckets]
+        if source.version_id is None:
+            return names
+        return names + [f"{name}?versionId={source.version_id}" for name in names]
 
-    def request_tags(self) -> Tags:
-        """Return the tags that the request sets. Raises InvalidTag or S3Error."""
-        request = self._request
-        if self.tags is not None:
+    def _of_new_object(self, key: str) -> Sequence[str] | None:
+        if self.request.operation.name in _CONTINUES_UPLOAD and not self.is_source:
+            return None
+        if key in conditions.UPLOAD_HEADER_KEYS:
+            value = self.headers.get(key.removeprefix("s3:"))
+            return () if value is None else (value,)
+        tags = self.request_tags()
+        if key == conditions.REQUEST_TAG_KEYS:
+            return None if tags is None else [tag.key for tag in tags]
+        return _tag_value(tags, key.removeprefix(conditions.REQUEST_TAG))
+
+    def stored_tags(self) -> Tags | None:
+        """Return the tags of the stored object, or None if it is not loaded."""
+        if not self.is_loaded:
+            self.needs_version = True
+            return None
+        return from_attributes(self.version.attributes) if self.version else ()
+
+    def request_tags(self) -> Tags | None:
+        """Return the tags that the request sets, or None if they are not known yet.
+
+        Raises InvalidTag or S3Error.
+        """
+        request = self.request
+        if request.operation.name == "PutObjectTagging":
             return self.tags
         if request.form is not None:
             return request.form.tags
-        replaces = request.header("x-amz-tagging-directive") == "REPLACE"
-        if request.operation.name == "CopyObject" and not replaces:
-            return ()
+        if self.copies_tags:
+            source = self if self.is_source else self.source
+            return None if source is None else source.stored_tags()
         return parse_tagging_header(request.header("x-amz-tagging"))
+
+    @property
+    def copies_tags(self) -> bool:
+        """Whether the request is a copy that takes the tags of its source."""
+        request = self.request
+        return (
+            request.operation.name == "CopyObject"
+            and request.header("x-amz-tagging-directive") != "REPLACE"
+        )
+
+    @property
+    def keeps_tags(self) -> bool:
+        """Whether the request copies the current version onto itself, and changes no tag."""
+        source = self.source
+        return (
+            source is not None
+            and self.copies_tags
+            and (source.bucket.id, source.key, source.version_id)
+            == (self.bucket.id, self.key, None)
+        )
+
+    def etag_conditions(self) -> Sequence[str | None]:
+        """Return the values of the write's If-Match and If-None-Match conditions."""
+        if self.request.operation.name == "DeleteObjects":
+            return (self.etag,)
+        return self.headers.get("if-match"), self.headers.get("if-none-match")
+
+
+def _tag_value(tags: Tags | None, name: str) -> Sequence[str] | None:
+    return None if tags is None else [tag.value for tag in tags if tag.key == name]

@@ -1,4 +1,4 @@
-"""The Object Lock headers of requests and responses, and the permissions that they need."""
+"""The Object Lock headers of requests."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
-from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock, lock_of
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock
 from garage_lite.core.store.objects.lock.changes import require_future, require_lock
-from garage_lite.web.s3.auth.permissions import is_allowed
+from garage_lite.web.s3.auth.actions import BYPASS
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.auth.permissions import allowed_options
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import LOCK_HEADERS
@@ -40,7 +40,7 @@ def requested_lock(
 ) -> VersionLock:
     """Return the lock that the headers or form fields of a write ask for.
 
-    Raises InvalidArgument, NotAllowedHere if the bucket has no Object Lock, or AccessDenied.
+    Raises InvalidArgument, or NotAllowedHere if the bucket has no Object Lock.
     """
     mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(LEGAL_HOLD)
     if mode is None and until is None and hold is None:
@@ -61,23 +61,18 @@ def requested_lock(
             )
         retention = Retention(LockMode(mode), until_ms)
         require_future(retention, context.clock.now_us() // 1000)
-        require_action(request, "s3:PutObjectRetention")
-    if hold is not None:
-        if hold not in HOLD_STATES:
-            raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
-        require_action(request, "s3:PutObjectLegalHold")
+    if hold is not None and hold not in HOLD_STATES:
+        raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
     return VersionLock(retention, None if hold is None else HOLD_STATES[hold])
 
 
-def require_action(request: S3Request, action: str) -> None:
-    if not is_allowed(request, action, request.key):
-        raise AccessDenied(f"Access Denied. This request needs the permission {action}.")
+def may_bypass(request: S3Request, facts: RequestFacts | None = None) -> bool:
+    """Return whether the request asks to bypass governance mode, and may do so.
 
-
-def may_bypass(request: S3Request, key: bytes) -> bool:
-    """Return whether the request asks to bypass governance mode, and may do so for this key."""
+    `facts` name the target, if that is not the one in the URL.
+    """
     asked = (request.header("x-amz-bypass-governance-retention") or "").lower() == "true"
-    return asked and is_allowed(request, "s3:BypassGovernanceRetention", key)
+    return asked and BYPASS in allowed_options(facts or RequestFacts(request))
 
 
 def creates_with_lock(request: S3Request) -> bool:
@@ -86,17 +81,6 @@ def creates_with_lock(request: S3Request) -> bool:
     if value.lower() not in ("true", "false"):
         raise _invalid(f"{BUCKET_LOCK} must be true or false.", BUCKET_LOCK, value)
     return value.lower() == "true"
-
-
-def lock_headers(request: S3Request, version: ObjectVersion) -> list[tuple[str, str]]:
-    """Return the response headers for the parts of a version's lock that the requester may read."""
-    retention, hold = lock_of(version.attributes)
-    headers = []
-    if retention is not None and is_allowed(request, "s3:GetObjectRetention", request.key):
-        headers += [(MODE, retention.mode.value), (UNTIL, retention.until_text)]
-    if hold is not None and is_allowed(request, "s3:GetObjectLegalHold", request.key):
-        headers.append((LEGAL_HOLD, "ON" if hold else "OFF"))
-    return headers
 
 
 def _invalid(message: str, name: str, value: str) -> S3Error:

@@ -1,7 +1,8 @@
 """Decides what a requester may do, from its key's permissions, the bucket's policy and ACLs.
 
-A Deny statement overrides everything else. Otherwise a permission, an Allow statement or an ACL is
-enough. Decisions that depend on the stored object are completed in handlers/access/objects.py.
+A request must pass every rule that actions.py lists for its operation. For each action, a Deny
+statement overrides everything else. Otherwise a permission, an Allow statement or an ACL is enough.
+Decisions that depend on the stored object are completed in handlers/access/objects.py.
 """
 
 from __future__ import annotations
@@ -9,13 +10,15 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied
-from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, ON_EXISTING_OBJECTS
-from garage_lite.core.model.access.conditions import PREFIX, no_facts
+from garage_lite.core.model.access.actions import (
+    GET_OBJECT,
+    LIST_BUCKET,
+    LISTINGS,
+    ON_EXISTING_OBJECTS,
+)
 from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
-    Block,
-    blocks,
     has_object_acls,
     has_public_objects,
     is_listed_by_acl,
@@ -24,10 +27,8 @@ from garage_lite.core.model.access.settings import (
     policy_of,
 )
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
-from garage_lite.core.model.tags import Tags
-from garage_lite.web.s3.auth.actions import ACTIONS, VERSIONED, versioned
+from garage_lite.web.s3.auth.actions import ACTIONS, RULES, SOURCE_RULES, Need, Rule, versioned
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.protocol.errors import as_s3_error
 from garage_lite.web.s3.protocol.operations import OPERATIONS, RequiredPermission
@@ -59,10 +60,10 @@ _NEEDED_WITH_ACLS: Final = {
 _GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *_NEEDED_WITH_ACLS])
 _REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
 _NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
-_SPECIAL: Final = _NEEDS_KEY | {"DeleteObjects", "PostObject", "PutObjectTagging"}
-_ALSO_READS: Final = {
-    "s3:GetObjectAttributes": GET_OBJECT,
-    "s3:GetObjectVersionAttributes": VERSIONED[GET_OBJECT],
+_KEYS_IN_BODY: Final = frozenset(["DeleteObjects", "PostObject"])
+_MANDATORY: Final = {
+    name: [rule for rule in rules if rule.need is not Need.OPTIONAL]
+    for name, rules in RULES.items()
 }
 
 
@@ -98,21 +99,59 @@ def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:
     return action == LIST_BUCKET and is_listed_by_acl(bucket, signed=key_id != ANONYMOUS.key.id)
 
 
-def is_allowed(request: S3Request, action: str, key: bytes, version_id: str | None = None) -> bool:
-    """Return whether the requester may perform `action`, as AWS names it, on an object key.
-
-    `version_id` is for a version that the request names elsewhere than in its URL, or "" for none.
-    """
-    facts = RequestFacts(request)
-    if version_id is not None:
-        facts.overrides = {"s3:versionid": version_id or None}
-    bucket, key_id = request.bucket, request.verified.key.id
+def _is_allowed(facts: RequestFacts, action: str) -> bool:
+    bucket, key_id = facts.bucket, facts.request.verified.key.id
     granted = is_granted(bucket, key_id, action)
-    return permits(bucket, action, key_id, key.decode(), facts.get, granted=granted)
+    if not granted and action == GET_OBJECT and has_public_objects(bucket):
+        if facts.is_loaded:
+            version = facts.version
+            granted = version is not None and version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
+        else:
+            granted = facts.needs_version = True
+    return permits(bucket, action, key_id, facts.key.decode() or None, facts.get, granted=granted)
+
+
+def refusal(facts: RequestFacts) -> AccessDenied | None:
+    """Return the error for the first rule that the request fails on the target of `facts`, if any.
+
+    None is not final while `facts.needs_version` is set. Raises the errors of invalid tags.
+    """
+    request, bucket = facts.request, facts.bucket
+    key_id, policy = request.verified.key.id, policy_of(bucket)
+    for rule in (SOURCE_RULES if facts.is_source else _MANDATORY)[request.operation.name]:
+        action = versioned(rule.action, facts.version_id)
+        if rule.need is Need.ALLOWED:
+            if policy is None and is_granted(bucket, key_id, action):
+                continue
+            if (rule.when is None or rule.when(facts)) and not _is_allowed(facts, action):
+                return _explained(denial(request, action, bucket), rule, action)
+        elif (
+            policy is not None
+            and policy.denies_by_name(action, key_id, facts.key.decode(), facts.get)
+            and (rule.when is None or rule.when(facts))
+        ):
+            return _explained(_denied_by_policy(action), rule, action)
+    return None
+
+
+def require(facts: RequestFacts) -> None:
+    """Raise the error of `refusal`, if there is one."""
+    if (error := refusal(facts)) is not None:
+        raise error
+
+
+def allowed_options(facts: RequestFacts) -> list[str]:
+    """Return the optional actions of the operation that the requester may perform."""
+    return [
+        rule.action
+        for rule in RULES[facts.request.operation.name]
+        if rule.need is Need.OPTIONAL
+        if _is_allowed(facts, versioned(rule.action, facts.version_id))
+    ]
 
 
 def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool) -> None:
-    """Authorize a request on its bucket. Raises AccessDenied.
+    """Authorize a request on its bucket, as far as its head tells. Raises AccessDenied.
 
     `granted` tells whether the key has the operation's permission. Sets `by_policy` if that is not
     what allows the request, and `checks_object` if the decision needs the stored object.
@@ -129,62 +168,49 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
     if not granted and action in _GRANTED_BY_ACLS:
         granted = is_granted(bucket, key_id, action)
     request.by_policy = not granted
-    if name in _SPECIAL and _needs_no_decision_here(request, action, granted):
-        return
-    if policy is None:
-        if granted:
+    if name in _NEEDS_KEY:
+        if request.is_anonymous:
+            raise AccessDenied(NOT_SIGNED)
+        if granted and name in _REPAIRS:
             return
-    elif action in policy.tests_existing_tags or action in _ALSO_READS:
-        if granted or policy.mentions(action, key_id):
-            request.checks_object = True
-            return
-    else:
-        facts = RequestFacts(request).get if policy.has_conditions else no_facts
-        restricted = policy.is_public and blocks(bucket, Block.POLICY)
-        if policy.permits(action, key_id, request.key.decode() or None, facts, granted, restricted):
-            return
-    if name == "HeadBucket" and _may_head_by_preset(request, bucket, key_id):
-        return
-    if action != GET_OBJECT or not (has_public_objects(bucket) or may_list_key(request, bucket)):
-        raise denial(request, action)
-    request.checks_object = True
+    elif name in _KEYS_IN_BODY:
+        actions = (action, versioned(action, "any"))
+        if not granted and not (policy and any(policy.mentions(each, key_id) for each in actions)):
+            raise denial(request, action)
+        if request.form is None:
+            return  # The handler authorizes each entry.
+        request.key = request.form.key
+    facts = RequestFacts(request)
+    error = refusal(facts)
+    if error is None:
+        request.checks_object = facts.needs_version
+        if policy is not None and action in LISTINGS and name != "HeadBucket":
+            _check_missing_prefix(facts, action)
+    elif action == GET_OBJECT and may_list_key(facts):
+        request.checks_object = True  # A missing object is reported as missing.
+    elif name != "HeadBucket" or not _may_head_by_preset(facts):
+        raise error
 
 
-def _may_head_by_preset(request: S3Request, bucket: Bucket, key_id: str) -> bool:
+def _check_missing_prefix(facts: RequestFacts, action: str) -> None:
+    """Refuse a listing without a prefix if the same listing with an empty prefix is denied."""
+    if "prefix" not in facts.request.query:
+        facts.prefix = ""
+        if not permits(facts.bucket, action, facts.request.key_id, None, facts.get, granted=True):
+            raise _denied_by_policy(action)
+
+
+def _may_head_by_preset(facts: RequestFacts) -> bool:
     """Return whether the key has a preset on the bucket, and no statement denies HeadBucket.
 
     A policy cannot allow HeadBucket without allowing a listing of the whole bucket, but `restic
     init` needs it. It reveals no more than GetBucketLocation, which every preset allows.
     """
+    bucket, key_id = facts.bucket, facts.request.key_id
     return (
         names_key(bucket, key_id)
         and any(grant.key_id == key_id for grant in grants_of(bucket))
-        and permits(bucket, LIST_BUCKET, key_id, None, RequestFacts(request).get, granted=True)
-    )
-
-
-def _needs_no_decision_here(request: S3Request, action: str, granted: bool) -> bool:
-    """Return whether a policy cannot refuse the request, or its handler asks the policy."""
-    name, key_id, policy = request.operation.name, request.key_id, policy_of(request.bucket)
-    if name in _NEEDS_KEY:
-        if request.is_anonymous:
-            raise AccessDenied(NOT_SIGNED)
-        return granted and name in _REPAIRS
-    if policy is None:
-        return granted
-    actions = ["s3:DeleteObject", "s3:DeleteObjectVersion"] if name == "DeleteObjects" else [action]
-    if not granted and not any(policy.mentions(each, key_id) for each in actions):
-        raise denial(request, action)
-    if request.form is not None:
-        request.key = request.form.key
-    return name == "DeleteObjects" or (name == "PutObjectTagging" and tests_tags(request))
-
-
-def tests_tags(request: S3Request) -> bool:
-    """Return whether the policy's verdict on the request depends on any tags."""
-    policy, action = policy_of(request.bucket), action_of(request)
-    return policy is not None and (
-        action in policy.tests_request_tags or action in policy.tests_existing_tags
+        and permits(bucket, LIST_BUCKET, key_id, None, facts.get, granted=True)
     )
 
 
@@ -192,50 +218,13 @@ def action_of(request: S3Request) -> str:
     return versioned(ACTIONS[request.operation.name], request.query.get("versionId"))
 
 
-def may_use_version(
-    request: S3Request, version: ObjectVersion | None, tags: Tags | None = None
-) -> bool:
-    """Decide a request, given the version that it addresses and the tags in its body."""
-    facts, action = RequestFacts(request), action_of(request)
-    facts.version, facts.tags = version, tags
-    return all(
-        _permits_version(request, request.bucket, each, request.key, facts)
-        for each in (action, _ALSO_READS.get(action))
-        if each is not None
-    )
-
-
-def may_copy(
-    request: S3Request,
-    bucket: Bucket,
-    key: bytes,
-    version_id: str | None,
-    version: ObjectVersion | None,
-) -> bool:
-    """Return whether the requester may read the source of a copy. `version` is None if absent."""
-    facts = RequestFacts(request)
-    facts.version, facts.overrides = version, {"s3:versionid": version_id}
-    return _permits_version(request, bucket, versioned(GET_OBJECT, version_id), key, facts)
-
-
-def _permits_version(
-    request: S3Request, bucket: Bucket, action: str, key: bytes, facts: RequestFacts
-) -> bool:
-    granted = is_granted(bucket, request.key_id, action) or (
-        action == GET_OBJECT
-        and facts.version is not None
-        and facts.version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
-        and has_public_objects(bucket)
-    )
-    return permits(bucket, action, request.key_id, key.decode(), facts.get, granted=granted)
-
-
-def may_list_key(request: S3Request, bucket: Bucket, key: bytes | None = None) -> bool:
-    """Return whether the requester may learn that a key, by default the request's, is absent."""
-    facts = RequestFacts(request)
-    facts.overrides = {PREFIX: (key or request.key).decode()}
-    granted = is_granted(bucket, request.key_id, LIST_BUCKET)
-    return permits(bucket, LIST_BUCKET, request.key_id, None, facts.get, granted=granted)
+def may_list_key(target: RequestFacts) -> bool:
+    """Return whether the requester may learn that the target's key is absent."""
+    request, bucket = target.request, target.bucket
+    facts = RequestFacts(request, (bucket, b"", None)).load(None)
+    facts.prefix, facts.tags = target.key.decode(), ()
+    facts.source = target if target.is_source else target.source
+    return _is_allowed(facts, LIST_BUCKET)
 
 
 def must_hide(request: S3Request, error: Exception) -> bool:
@@ -243,8 +232,18 @@ def must_hide(request: S3Request, error: Exception) -> bool:
     return (
         as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
         and ACTIONS[request.operation.name] in ON_EXISTING_OBJECTS
-        and not may_list_key(request, request.bucket)
+        and not may_list_key(RequestFacts(request))
     )
+
+
+def _explained(error: AccessDenied, rule: Rule, action: str) -> AccessDenied:
+    if not rule.reason:
+        return error
+    return AccessDenied(f"{error.message} The request needs {action} because {rule.reason}.")
+
+
+def _denied_by_policy(action: str) -> AccessDenied:
+    return AccessDenied(f"Access Denied. The bucket policy denies {action}.")
 
 
 def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> AccessDenied:
@@ -253,7 +252,7 @@ def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> Acc
     if request.is_anonymous:
         return AccessDenied(NOT_SIGNED)
     if is_granted(bucket, request.key_id, action):
-        return AccessDenied(f"Access Denied. The bucket policy denies {action}.")
+        return _denied_by_policy(action)
     policy = policy_of(bucket)
     if policy is not None and (
         policy.mentions(action, request.key_id) or names_key(bucket, request.key_id)

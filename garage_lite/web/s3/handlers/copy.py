@@ -1,4 +1,4 @@
-"""CopyObject and UploadPartCopy. Read permission on the source is checked here."""
+"""CopyObject and UploadPartCopy. They are authorized again once their source is known."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.copy import NOT_COPIED, CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import requested_lock
-from garage_lite.web.s3.auth.permissions import check_owner, denial, is_allowed
-from garage_lite.web.s3.handlers.access.objects import source_check
+from garage_lite.web.s3.auth.permissions import check_owner
+from garage_lite.web.s3.handlers.access.objects import authorize_copy
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
 from garage_lite.web.s3.handlers.put import require_whole_object
@@ -152,13 +153,9 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
     if "+" in text and not await _exists(context, bucket, key, version_id):
-        # Garage and MinIO read a plus sign literally, so their clients need not encode it. A policy
-        # may test the header, so the write is authorized again.
-        request.headers["x-amz-copy-source"] = text = text.replace("+", "%2B")
-        key = parse_copy_source(text)[1]
-        if not is_allowed(request, "s3:PutObject", request.key):
-            raise denial(request, "s3:PutObject")
-    authorize = await source_check(context, request, bucket, key, version_id)
+        # Garage and MinIO read a plus sign literally, so their clients need not encode it.
+        key = parse_copy_source(text.replace("+", "%2B"))[1]
+    authorize = await authorize_copy(context, RequestFacts(request, (bucket, key, version_id)))
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
     return CopySource(
         bucket=bucket.id,

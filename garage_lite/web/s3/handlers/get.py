@@ -8,17 +8,21 @@ from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import PartEntry
+from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, storage_class_of
+from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.lock_headers import lock_headers
+from garage_lite.web.s3.auth.actions import GET_LEGAL_HOLD, GET_RETENTION, GET_TAGS
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL
+from garage_lite.web.s3.auth.permissions import allowed_options
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
     NAMES,
-    ORDINARY_HEADERS,
     checksum_headers,
     customer_key,
     http_date,
@@ -47,11 +51,11 @@ ATTRIBUTES: Final = frozenset(["ETag", "Checksum", "ObjectParts", "StorageClass"
 
 
 async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
-    if not request.query and ORDINARY_HEADERS.issuperset(request.headers):
+    if not request.query and request.is_ordinary:
         version = await _find(context, request, None)
         reply = HttpResponse(200, object_headers(version, checksum=_wants_checksum(request)))
         if version.attributes.entries:
-            reply.headers += lock_headers(request, version)
+            reply.headers += _attribute_headers(request, version)
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
         await attach_content(reply, context.objects, request.bucket.id, version, 0, version.size)
         return reply
@@ -59,8 +63,8 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, secret)
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
-    if version.attributes.entries:
-        reply.headers += lock_headers(request, version)
+    if version.attributes.entries and reply.status != 304:
+        reply.headers += _attribute_headers(request, version)
     if reply.status in (200, 206):
         await attach_content(reply, context.objects, request.bucket.id, version, start, end, secret)
     return reply
@@ -70,10 +74,26 @@ async def head_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, customer_key(request.header))
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
-    if version.attributes.entries:
-        reply.headers += lock_headers(request, version)
+    if version.attributes.entries and reply.status != 304:
+        reply.headers += _attribute_headers(request, version)
     reply.length = end - start
     return reply
+
+
+def _attribute_headers(request: S3Request, version: ObjectVersion) -> list[tuple[str, str]]:
+    """Return the headers about a version's tags and lock that the requester may read."""
+    tags, (retention, hold) = from_attributes(version.attributes), lock_of(version.attributes)
+    headers: list[tuple[str, str]] = []
+    if not tags and retention is None and hold is None:
+        return headers
+    allowed = allowed_options(RequestFacts(request).load(version))
+    if tags and GET_TAGS in allowed:
+        headers.append(("x-amz-tagging-count", str(len(tags))))
+    if retention is not None and GET_RETENTION in allowed:
+        headers += [(MODE, retention.mode.value), (UNTIL, retention.until_text)]
+    if hold is not None and GET_LEGAL_HOLD in allowed:
+        headers.append((LEGAL_HOLD, "ON" if hold else "OFF"))
+    return headers
 
 
 def _add_expiration_header(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.errors import CallerError, InvalidArgument, KeyTooLong
+from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.object_lock.retention import with_initial_lock
@@ -13,14 +13,13 @@ from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.actions import versioned
+from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import may_bypass, requested_lock
-from garage_lite.web.s3.auth.permissions import denial, is_allowed
+from garage_lite.web.s3.handlers.access.objects import authorize_target
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (
-    ORDINARY_HEADERS,
     check_supported_conditions,
     check_supported_headers,
     checksum_headers,
@@ -62,7 +61,7 @@ def require_whole_object(request: S3Request) -> None:
 async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
     if request.query:
         require_whole_object(request)
-    if ORDINARY_HEADERS.issuperset(request.headers):
+    if request.is_ordinary:
         body, stored = request.body, stored_headers(request.headers)
         put = PutRequest(
             request.bucket,
@@ -118,7 +117,7 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
         request.key,
         version_id,
         condition,
-        bypass=may_bypass(request, request.key),
+        bypass=may_bypass(request),
         writer=request.writer,
     )
     headers = []
@@ -132,10 +131,10 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
 async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse:
     """Delete up to 1,000 keys. A failure on one key does not affect the others."""
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
-    refusals = [_refusal(request, item) for item in wanted]
+    refusals = [await _refusal(context, request, item) for item in wanted]
     fitting = [item for item, refusal in zip(wanted, refusals, strict=True) if refusal is None]
     fitting = [
-        item._replace(bypass=may_bypass(request, item.key), writer=request.writer)
+        item._replace(bypass=may_bypass(request, _facts(request, item)), writer=request.writer)
         for item in fitting
     ]
     results = iter(await context.objects.delete_many(request.bucket, fitting))
@@ -149,16 +148,23 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
     return xml_response("DeleteResult", "".join([*deleted, *failed]))
 
 
-def _refusal(request: S3Request, item: DeleteKey) -> CallerError | None:
+def _facts(request: S3Request, item: DeleteKey) -> RequestFacts:
+    facts = RequestFacts(request, (request.bucket, item.key, item.version_id))
+    facts.etag = item.condition.if_match if item.condition else None
+    return facts
+
+
+async def _refusal(context: S3Context, request: S3Request, item: DeleteKey) -> CallerError | None:
     """Return the reason why one key of a DeleteObjects request may not be deleted, if any."""
     if not item.key:
         return InvalidArgument("The key must not be empty.")
     if len(item.key) > KEY_BYTES_MAX:
         return KeyTooLong()
-    action = versioned("s3:DeleteObject", item.version_id)
-    if is_allowed(request, action, item.key, item.version_id or ""):
-        return None
-    return denial(request, action)
+    try:
+        await authorize_target(context, _facts(request, item))
+    except AccessDenied as error:
+        return error
+    return None
 
 
 def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:

@@ -21,8 +21,8 @@ from garage_lite.core.model.tags import (
     from_document,
 )
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.permissions import tests_tags
-from garage_lite.web.s3.handlers.access.objects import check_object
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.handlers.access.objects import authorize_target
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import read_body, tree_xml
 from garage_lite.web.s3.protocol.context import S3Context
@@ -49,8 +49,9 @@ async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResp
 
 async def put_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
     tags = parse_tagging(await read_body(request, XML_BYTES_MAX), OBJECT_TAGS_MAX)
-    if tests_tags(request):
-        await check_object(context, request, tags)
+    facts = RequestFacts(request)
+    facts.tags = tags
+    await authorize_target(context, facts)
     return HttpResponse(headers=_version_header(await _set(context, request, tags)))
 
 

@@ -28,7 +28,6 @@ from garage_lite.core.model.objects import (
     Encryption,
     ObjectVersion,
 )
-from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition, etag_matches
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -265,8 +264,6 @@ def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str,
         headers.append(("x-amz-version-id", version.version_id))
     if version.meta.encryption:
         headers += encryption_headers(version.meta.encryption)
-    if version.attributes.entries and (tags := from_attributes(version.attributes)):
-        headers.append(("x-amz-tagging-count", str(len(tags))))
     if checksum and version.meta.checksum:
         headers += checksum_headers(version.meta.checksum, version.parts)
     return headers

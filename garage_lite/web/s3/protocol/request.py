@@ -93,6 +93,7 @@ class S3Request:
         "header",
         "headers",
         "host_bucket",
+        "is_ordinary",
         "key",
         "method",
         "operation",
@@ -113,6 +114,8 @@ class S3Request:
     """Whether the request can only be authorized by looking at the stored object."""
     checked_version: ObjectVersion | None
     """The version on which that decision was based. A read must return this one."""
+    is_ordinary: bool
+    """Whether the request has only `ORDINARY_HEADERS`. `normalize` sets it."""
     acl: str | None
     """The ACL to store with a new object."""
     connection: Connection
@@ -183,7 +186,8 @@ class S3Request:
         headers = self.headers
         if self._repeated is not None:
             collapse_repeated(headers, self._repeated.items())
-        if not ORDINARY_HEADERS.issuperset(headers) or "" in headers.values():
+        self.is_ordinary = self.form is None and ORDINARY_HEADERS.issuperset(headers)
+        if not self.is_ordinary or "" in headers.values():
             normalize_headers(headers)
             for name in _GRANTS.intersection(headers):
                 if headers[name].replace('"', "") == f"id={self.key_id}":

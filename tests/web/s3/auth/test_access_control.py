@@ -16,7 +16,7 @@ from garage_lite.core.model.access import actions
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.access import BucketAccess
 from garage_lite.web.http.origin import Environment
-from garage_lite.web.s3.auth.actions import ACTIONS, VERSIONED
+from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.protocol.operations import IMPLEMENTED
 from garage_lite.web.site.service import SiteContext, serve_sites
 from tests.web.forms import post, signed_fields
@@ -69,8 +69,9 @@ async def w(tmp_path):
 
 
 def test_a_policy_can_name_every_operation():
-    named = {ACTIONS[name] for name in IMPLEMENTED - {"ListBuckets", "CreateBucket"}}
-    assert named | set(VERSIONED.values()) <= actions.ALL
+    on_bucket = IMPLEMENTED - {"ListBuckets", "CreateBucket"}
+    named = {rule.action for name in on_bucket for rule in RULES[name]}
+    assert named | set(actions.VERSIONED.values()) <= actions.ALL
 
 
 @pytest.mark.parametrize("spelling", ["{}", "arn:aws:iam:::user/{}", "arn:aws:iam::{}:root"])

@@ -107,7 +107,7 @@ class Matrix(S3World):
         if cell.operation.name == "PostObject":
             return await self.post_form(caller)
         body = b"" if cell.method in ("PUT", "POST") else None
-        headers = {cell.header: f"/{BUCKET}/none"} if cell.header else {"if-match": "none"}
+        headers = {cell.header: f"/{BUCKET}/none"} if cell.header else {"if-match": "*"}
         if cell.operation.name.endswith("Acl") and cell.method == "PUT":
             headers = {"x-amz-acl": "private"}
         if caller == "anonymous":
@@ -171,6 +171,7 @@ async def ask_public(m: Matrix, cell: Cell, caller: str) -> Answer:
     path, query = cell.request
     path = path.replace(f"/{BUCKET}", "/public").replace("/none", "/there")
     headers = {"content-length": "0", **({cell.header: "/public/there"} if cell.header else {})}
+    headers["x-amz-object-attributes"] = "ETag"
     if caller == "anonymous":
         target = f"{path}?{query}" if query else path
         plain = {"host": m.host, **headers}
@@ -199,7 +200,7 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
             assert answer.status == 200, cell
             opened.add(cell.operation.name)
     lists = {"HeadBucket", "ListObjects", "ListObjectsV2"}
-    public = {"GetObject", "HeadObject", "GetBucketLocation", *lists}
+    public = {"GetObject", "HeadObject", "GetObjectAttributes", "GetBucketLocation", *lists}
     assert opened == (set() if caller == "expired" else public)
 
 
@@ -257,7 +258,7 @@ async def test_a_public_acl_opens_only_reading_the_object(m: Matrix, caller: str
     await m.call("PUT", "/public/there", body=b"x", headers={"x-amz-acl": "public-read"})
     cells = [cell for cell in ON_BUCKET if cell.operation.name != "PostObject"]
     opened = {c.operation.name for c in cells if (await ask_public(m, c, caller)).status != 403}
-    assert opened == {"GetObject", "HeadObject"}
+    assert opened == {"GetObject", "HeadObject", "GetObjectAttributes"}
 
 
 # --- rules that hold for every kind of request

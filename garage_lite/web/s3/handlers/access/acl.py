@@ -25,8 +25,6 @@ from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.facts import RequestFacts
-from garage_lite.web.s3.auth.permissions import denial, is_allowed
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import read_body, text
 from garage_lite.web.s3.protocol.context import S3Context
@@ -57,27 +55,18 @@ _GROUP_READ: Final = (
 
 
 def check_upload(request: S3Request) -> None:
-    """Authorize the tags and the ACL of a new object, and set `acl` to the ACL to store.
+    """Check the ACL of a new object against the bucket's settings, and set `acl`.
 
     Raises AccessDenied or S3Error.
     """
     bucket, canned = request.bucket, request.object_headers.get("x-amz-acl")
-    if bucket.policy.value is not None and RequestFacts(request).request_tags():
-        _require(request, "s3:PutObjectTagging")
     if canned not in CANNED_ACLS:
         return  # the handler rejects an unknown ACL
     _check_settings(bucket, canned)
     if has_object_acls(bucket):
         if canned not in _STORED_AS:
             raise _unsupported()
-        if canned == PUBLIC_READ:
-            _require(request, "s3:PutObjectAcl")
         request.acl = _STORED_AS[canned]
-
-
-def _require(request: S3Request, action: str) -> None:
-    if not is_allowed(request, action, request.key):
-        raise denial(request, action)
 
 
 def _check_settings(bucket: Bucket, canned: str | None) -> None:

@@ -1,71 +1,81 @@
-"""The access checks that depend on the stored object: its tags, its ACL and its existence."""
+"""Completes the access checks that depend on a stored object: its tags, ACL and existence."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from garage_lite.core.errors import KeyIsDeleted, NoSuchKey, NoSuchVersion
-from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.access.actions import GET_OBJECT, ON_EXISTING_OBJECTS
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import Tags
-from garage_lite.web.s3.auth.actions import versioned
+from garage_lite.web.s3.auth.actions import ACTIONS, versioned
+from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     action_of,
     denial,
     is_granted,
-    may_copy,
     may_list_key,
-    may_use_version,
+    refusal,
+    require,
 )
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.s3.protocol.request import S3Request
 
 
-async def check_object(context: S3Context, request: S3Request, tags: Tags | None = None) -> None:
+async def authorize_target(context: S3Context, facts: RequestFacts) -> None:
+    """Apply the operation's rules, and load the stored object if they ask about it.
+
+    Raises AccessDenied, or the error for a missing object.
+    """
+    require(facts)
+    if facts.needs_version:
+        await check_object(context, facts)
+
+
+async def check_object(context: S3Context, facts: RequestFacts) -> None:
     """Authorize a request against the version that it addresses, and set `checked_version`.
 
-    `tags` are those in the request's body. Raises AccessDenied, or the error for a missing object.
+    Raises AccessDenied, or the error for a missing object if the operation needs one.
     """
-    version_id, action = request.query.get("versionId") or None, action_of(request)
+    request = facts.request
     try:
-        version = await context.objects.head(request.bucket.id, request.key, version_id)
+        version = await context.objects.head(facts.bucket.id, facts.key, facts.version_id)
     except (NoSuchKey, NoSuchVersion) as error:
-        lists = action == GET_OBJECT and may_list_key(request, request.bucket)
-        if not lists and not may_use_version(request, None, tags):
-            raise denial(request, action) from None
+        refused = refusal(facts.load(None))
+        if refused and not (action_of(request) == GET_OBJECT and may_list_key(facts)):
+            raise refused from None
+        if ACTIONS[request.operation.name] not in ON_EXISTING_OBJECTS:
+            return
         if isinstance(error, KeyIsDeleted):
-            raise marker_error(error, request, named=version_id is not None) from None
+            raise marker_error(error, request, named=facts.version_id is not None) from None
         raise
-    if not may_use_version(request, version, tags):
-        raise denial(request, action)
+    require(facts.load(version))
     request.checked_version = version
 
 
-async def source_check(
-    context: S3Context, request: S3Request, bucket: Bucket, key: bytes, version_id: str | None
+async def authorize_copy(
+    context: S3Context, source: RequestFacts
 ) -> Callable[[ObjectVersion], None] | None:
-    """Authorize reading the source of a copy. Raises AccessDenied.
+    """Authorize a copy on its source and on its destination. Raises AccessDenied.
 
     Returns a check to repeat on the version that is copied, which may be a newer one.
     """
-    action = versioned(GET_OBJECT, version_id)
-    granted = is_granted(bucket, request.key_id, action)
-    if bucket.policy.value is None:
-        if granted:
-            return None
-        if not bucket.documents.entries:
-            raise denial(request, action, bucket)
+    request, action = source.request, versioned(GET_OBJECT, source.version_id)
+    granted = is_granted(source.bucket, request.key_id, action)
+    if granted and source.bucket.policy.value is None and request.bucket.policy.value is None:
+        return None  # The read and write permissions include the actions on tags.
+    target = RequestFacts(request)
+    source.is_source, target.source = True, source
+    await authorize_target(context, target)
+    require(source)
 
     def check(version: ObjectVersion | None) -> None:
-        if not may_copy(request, bucket, key, version_id, version):
-            raise denial(request, action, bucket)
+        require(source.load(version))
+        require(target.load(target.version))
 
     try:
-        check(await context.objects.head(bucket.id, key, version_id))
+        check(await context.objects.head(source.bucket.id, source.key, source.version_id))
     except (NoSuchKey, NoSuchVersion):
-        check(None)
-        if not granted and not may_list_key(request, bucket, key):
-            raise denial(request, action, bucket) from None
+        require(source.load(None))
+        if not granted and not may_list_key(source):
+            raise denial(request, action, source.bucket) from None
     return check

@@ -106,7 +106,7 @@ async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
         retention = Retention(_mode(root), until_ms)
     elif root.text.strip():
         raise malformed_xml()
-    bypass = may_bypass(request, request.key)
+    bypass = may_bypass(request)
     with _version_id(request) as version_id:
         await context.objects.set_retention(
             request.bucket, request.key, version_id, retention, bypass=bypass
