@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.model.access import actions
-from garage_lite.core.model.access.presets import Access, Grant, statements_of
+from garage_lite.core.model.access.grants import Access, Grant, statements_of
 from garage_lite.core.model.buckets import Permission
 from tests.web.forms import post, signed_fields
 from tests.web.s3.auth.test_access_control import ARN, PUBLIC, World, allow, deny
