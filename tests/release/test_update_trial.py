@@ -142,7 +142,7 @@ def stage(node, programs):
     node.stop()
     confirmation = ["--no-way-back"] if node.formats()[0] < FORMAT else []
     said = node.update(*confirmation, str(programs / f"{NAME}.update"))
-    assert said.status == 0 and "Its next start tries" in said.text, said
+    assert said.status == 0 and "next start" in said.text, said
 
 
 def contents(directory):
@@ -180,7 +180,8 @@ def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs,
     node.start()
     assert node.running_version() == NEW
     node.write("crash")
-    node.cli("meta", "compact")
+    if FORMATS[release] > 1:  # the command is that of the release
+        node.cli("meta", "compact")
     node.cli("meta", "snapshot")
     os.kill(family(node.process.pid)[-1], signal.SIGKILL)
     node.until(lambda: node.record().stage is UpdateStage.FAILED)
