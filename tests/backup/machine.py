@@ -31,7 +31,8 @@ def command(*words, **options):
 def examples(page, heading):
     """Return the lines of each shell example under a heading of the manual."""
     text = (MANUAL / page).read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    found = [block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```$", text, re.M | re.S)]
+    blocks = re.findall(r"^```sh\n(.*?)^```$", text, re.M | re.S)
+    found = [re.sub(r"(?<=&&)\n|\\\n", " ", block).splitlines() for block in blocks]
     assert found, f"{page} has no example under {heading!r}"
     return found
 
@@ -71,7 +72,7 @@ class Machine(NodeProcess):
         shutil.rmtree(self.directory)
         self.directory.mkdir()
 
-    def follow(self, lines):
+    def follow(self, lines, env=None):
         """Run an example of the manual. A `server` line leaves the node running."""
         places = {"/mnt/usb": self.usb, "/var/lib/garage": self.directory, "/srv": self.served}
         output = ""
@@ -85,6 +86,7 @@ class Machine(NodeProcess):
             done = subprocess.run(
                 ["sh", "-ec", line],
                 cwd=self.directory,
+                env=env,
                 capture_output=True,
                 text=True,
                 timeout=SECONDS_MAX,

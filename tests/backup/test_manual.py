@@ -1,7 +1,11 @@
 """Runs the commands of the manual's backup and recovery pages against real processes."""
 
 import contextlib
+import os
 import random
+import shutil
+
+import pytest
 
 from tests.backup.machine import BUCKET, examples, until
 from tests.durability.load import Owed, Writer, settle
@@ -54,10 +58,12 @@ def test_a_backup_made_under_load_restores_on_an_empty_machine(machine):
     identity, settings = machine.cli("node", "id", "-q"), machine.config.read_text()
     with overwrites_and_deletes(machine) as check:
         machine.follow(*examples("durability.md", "Back up a single node"))
-        machine.follow(*examples("backup.md", "Back up"))
-        assert "Last good backup:  20" in machine.follow(
-            *examples("backup.md", "Scheduled backups")
-        )
+        for _ in range(2):
+            machine.follow(*examples("backup.md", "Back up"))
+            assert "Last good backup:  20" in machine.follow(
+                *examples("backup.md", "Scheduled backups")
+            )
+            assert "intact" in machine.follow(*examples("backup.md", "Verify"))
     in_place, elsewhere, _packaged = examples("backup.md", "Restore")
     machine.wipe()
     assert "intact" in machine.follow(*examples("backup.md", "Verify"))
@@ -71,11 +77,33 @@ def test_a_backup_made_under_load_restores_on_an_empty_machine(machine):
     assert "Sound" in machine.cli("doctor", "--blocks")
 
 
-def test_a_snapshot_and_a_copy_restore_on_an_empty_machine(machine):
+def files_of(directory):
+    files = (path for path in directory.rglob("*") if path.is_file())
+    return {path.relative_to(directory): path.read_bytes() for path in files}
+
+
+def failing(program, directory):
+    """Return an environment in which `program` does its work and then reports a failure."""
+    directory.mkdir()
+    (directory / program).write_text(f'#!/bin/sh\n{shutil.which(program)} "$@"\nexit 1\n')
+    (directory / program).chmod(0o755)
+    return {**os.environ, "PATH": f"{directory}:{os.environ['PATH']}"}
+
+
+def test_a_second_snapshot_and_copy_restore_and_leave_the_first_whole(machine, tmp_path):
     settings = machine.config.read_text()
+    (lines,) = examples("backup.md", COPY_BY_HAND)
+    machine.call("PUT", "quiet9000", bytes(8000))
+    machine.follow(lines)
+    first = files_of(machine.usb / "copy")
+    for program in ("cp", "find", "sync"):
+        with pytest.raises(AssertionError, match="meta snapshot"):
+            machine.follow(lines, failing(program, tmp_path / program))
+        assert files_of(machine.usb / "copy") == first
     with overwrites_and_deletes(machine) as check:
-        (lines,) = examples("backup.md", COPY_BY_HAND)
         machine.follow(lines)
+    assert files_of(machine.usb / "copy.~1~") == first
+    assert sorted(path.name for path in machine.usb.iterdir()) == ["copy", "copy.~1~"]
     assert "Snapshot block hold" in machine.cli("worker", "list")
     machine.wipe()
     machine.config.write_text(settings)
