@@ -73,6 +73,8 @@ def test_git_annex(run: Run, site: Site, s3: Any, bucket: str, door: str, tmp_pa
     }
     lines = ours(shown("git-annex", "sh"), site, places)
     run("sh", "-ec", f"cd {repository}\n{lines}", PATH=path)
+    again = "\n".join(line for line in lines.splitlines() if "initremote" not in line)
+    run("sh", "-ec", f"cd {repository}\n{again}", PATH=path)
 
     def keys() -> list[str]:
         return [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]]

@@ -45,7 +45,9 @@ def test_rclone(
     commands = {f"rclone {verb} ": f"{program} {verb} " for verb in ("sync", "check")}
     places = commands | {"~/Pictures": str(tree), "garage:photos": f"garage:{bucket}"}
     settings = {"RCLONE_CONFIG": str(config), "RCLONE_S3_UPLOAD_CUTOFF": "5M"}
-    run("sh", "-ec", ours(shown("rclone", "sh"), site, places), **settings)
+    for seed in range(2):
+        (tree / "changed").write_bytes(content(5000, seed))
+        run("sh", "-ec", ours(shown("rclone", "sh"), site, places), **settings)
     run(program, "copy", f"garage:{bucket}/pictures", tmp_path / "back", **settings)
     assert files_of(tmp_path / "back") == files_of(tree)
     run(program, "delete", f"garage:{bucket}", **settings)
@@ -55,7 +57,8 @@ def test_rclone(
 def test_restic(run: Run, site: Site, bucket: str, tree: Path) -> None:
     need("restic")
     places = {"/backups/": f"/{bucket}/", "/home": str(tree)}
-    run("sh", "-ec", ours(shown("restic", "sh"), site, places))
+    set_up, back_up = shown("restic", "sh"), shown("restic", "sh", 1)
+    run("sh", "-ec", ours(set_up + back_up + "echo more > /home/more\n" + back_up, site, places))
 
 
 def test_s3fs(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> None:
@@ -79,8 +82,8 @@ def test_duplicity(run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_p
     script = ours(shown("duplicity", "sh"), site, places)
     run("sh", "-ec", script)
     (tree / "added").write_bytes(content(3 * MIB, 4))
+    run("sh", "-ec", script)  # an incremental backup
     settings = script[: script.index("duplicity ")]
-    run("sh", "-ec", f"{settings}duplicity $S3 {tree} $TARGET")  # an incremental backup
     # Restore without the archive cache, as on a new machine.
     restore = f"{settings}duplicity $S3 restore $TARGET {tmp_path}/back"
     run("sh", "-ec", restore, HOME=str(tmp_path / "other"))

@@ -142,7 +142,8 @@ def test_media_go_into_the_bucket_and_come_back(
         },
     )
     time.sleep(0.1)  # make the media older than 0 seconds
-    run("sh", "-ec", script)
+    for _ in range(2):
+        run("sh", "-ec", script)
     assert [path for path in homeserver.media.rglob("*") if path.is_file()] == []
 
     for name, body in media.items():

@@ -31,6 +31,7 @@ async def rotate(context: Context, api: Api) -> None:
     found = await api.call("RotateClusterKey", named=False)
     print(f"New objects are encrypted with cluster key {found['keys'][0]['id']}.")
     print("Existing objects keep their key, which stays on the nodes.")
+    print('If that key was exposed, follow "If it was exposed" on the manual\'s page "Encryption".')
     print("Earlier kits and backups lack the new key: run `garage-lite recovery-kit create`.")
 
 

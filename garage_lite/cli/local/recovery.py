@@ -31,7 +31,7 @@ async def create(context: Context, api: Api) -> None:
     once."""
     made = await api.call("CreateRecoveryKit")
     path = await asyncio.to_thread(
-        _write, context.values["output"] or made["fileName"], made["kit"]
+        _write, context.values["output"] or _unused_name(made["fileName"]), made["kit"]
     )
     print(f"The recovery kit is in {path}. These words open it:")
     print(f"\n    {made['phrase']}\n")
@@ -42,6 +42,15 @@ async def create(context: Context, api: Api) -> None:
     if made.get("clusterKeyIds"):
         print("It also holds the cluster key, without which encrypted objects cannot be read.")
         await api.call("MarkClusterKeysSaved", {"ids": made["clusterKeyIds"]})
+
+
+def _unused_name(name: str) -> str:
+    """Number the name if it is taken, as by an earlier kit of the same day."""
+    path, number = Path(name), 1
+    while os.path.lexists(path):
+        number += 1
+        path = Path(name).with_stem(f"{Path(name).stem}-{number}")
+    return str(path)
 
 
 def _write(name: str, text: str) -> Path:
