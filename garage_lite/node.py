@@ -484,6 +484,7 @@ def _connect_space(
 ) -> None:
     replica.space = space
     space.metadata_bytes = metadata.stored_bytes
+    space.metadata_has_room = metadata.accepts_data
     metadata.reclaim_early_if(lambda: space.is_near_limit)
     space.has_old_peers = lambda: not features.supports(Feature.EARLY_DELETION)
 

@@ -55,7 +55,7 @@ class Timestamps:
         """
         stamp = self.next(above)
         if bound := self.raised_bound():
-            await self._replica.apply([bound], self._clock.now_us() // 1000, None, False)
+            await self._replica.apply([bound], self._clock.now_us() // 1000, None, True)
             self.bound_written(bound)
         return stamp
 

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
-from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
-from garage_lite.core.model.rowkeys import TABLE_AT, Table, bucket_of, timestamp_of
+from garage_lite.core.model.rowkeys import TABLE_AT, Table, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.table.schema import is_local
+from garage_lite.core.table.schema import is_catalog, is_local
 
 Row = tuple[bytes, bytes | None]
 
 _CONTENT: Final = frozenset({Table.INLINE, Table.PART, Table.PAGE, Table.PART_LIST})
+_NAMED_BY_CLIENTS: Final = frozenset({Table.OBJECT, Table.UPLOAD, Table.PENDING, Table.K2V_ITEM})
 
 
 def adds_content(rows: Iterable[Row]) -> bool:
@@ -27,22 +27,40 @@ def adds_content(rows: Iterable[Row]) -> bool:
     return any(_is_content(key, value) for key, value in rows if value)
 
 
-def is_deletion(rows: Iterable[Row]) -> bool:
-    """Return whether the rows delete a bucket, or delete data and store none."""
+def adds_tombstones(rows: Iterable[Row], before: Callable[[bytes], bytes | None]) -> bool:
+    """Return whether more names, uploads or items get a row than lose or change one.
+
+    A client can ask to delete any number of things that do not exist. `before` returns the stored
+    value of a row.
+    """
+    added = 0
+    for key, value in rows:
+        if key[TABLE_AT] in _NAMED_BY_CLIENTS:
+            added += (1 if value is not None else 0) if before(key) is None else -1
+    return added > 0
+
+
+def is_control(rows: Iterable[Row]) -> bool:
+    """Return whether the rows change buckets, keys, tokens or settings, and store no data."""
+    shared = [key for key, _ in rows if not is_local(key)]
+    return bool(shared) and all(
+        is_catalog(key) or key[TABLE_AT] == Table.BUCKET_STATE for key in shared
+    )
+
+
+def is_deletion(rows: Sequence[Row], before: Callable[[bytes], bytes | None]) -> bool:
+    """Return whether the rows delete stored data and store none."""
     deletes = False
     for key, value in rows:
         table = key[TABLE_AT]
         if is_local(key) or table in (Table.COUNTER, Table.K2V_COUNTER):
             continue
-        if value and table == Table.BUCKET:
-            bucket = Bucket.decode(bucket_of(key), value)
-            return bucket.deleted or bool(bucket.active_deletions)
         if value and table == Table.BLOCK_REF and not BlockRef.decode(value).deleted:
             return False
         if value and _is_content(key, value):
             return False
-        deletes = deletes or table >= Table.OBJECT
-    return deletes
+        deletes = True
+    return deletes and not adds_tombstones(rows, before)
 
 
 def _is_content(key: bytes, value: bytes) -> bool:

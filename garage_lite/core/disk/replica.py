@@ -13,8 +13,9 @@ from functools import partial
 from typing import Final
 
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
-from garage_lite.core.disk.block.space import StorageSpace
-from garage_lite.core.disk.growth import Row, adds_content, is_deletion
+from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA, StorageSpace
+from garage_lite.core.disk.growth import Row, adds_content, adds_tombstones, is_control, is_deletion
+from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.range_reads import RangeReads
 from garage_lite.core.errors import CallerError, DiskFull
@@ -27,6 +28,9 @@ Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
 
 _OBJECT: Final = int(Table.OBJECT)
+_NONE: Final = Reserve.NONE
+_DELETION: Final = Reserve.DELETION
+_CONTROL: Final = Reserve.CONTROL
 _DELETED_TABLES: Final = frozenset({Table.OBJECT, Table.K2V_ITEM})
 """Tables in which a deletion can free much metadata."""
 _NOTIFIED_TABLES: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
@@ -35,6 +39,13 @@ _NOTIFIED_TABLES: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table
 
 def _ignored(key: bytes) -> None:
     """Do nothing; this is the default change callback."""
+
+
+def _count_deleted(changes: Sequence[Change], rows: Sequence[Row], deletes: bool) -> int:
+    """Return how many objects and K2V items a write deletes or replaces."""
+    if deletes:
+        return sum([one.key[TABLE_AT] in _DELETED_TABLES for one in changes])
+    return sum([value is None and key[TABLE_AT] == _OBJECT for key, value in rows])
 
 
 class LatestView:
@@ -88,12 +99,16 @@ class Replica:
         single_node: bool = False,
         decided: bool = False,
         over_limit: bool = False,
+        control: bool = False,
     ) -> None:
         """Apply the changes and return once they are durable.
 
         `single_node` means that no other node stores any of these rows. `decided` means that the
         changes are known to have reached a quorum or to have been chosen by Paxos, so fences do not
         reject them. The storage limit does not apply to them, nor if `over_limit` is set.
+
+        On a full disk, `deletes_only`, `over_limit` and `control` each allow one `Reserve`. Changes
+        of the catalog, and those that turn out to delete stored data, need none of them.
 
         Raises DiskFull, StorageFailed, Unavailable, and any error that `guard` raises. After
         StorageFailed the outcome is unknown; after any other error nothing has changed.
@@ -107,22 +122,27 @@ class Replica:
                 raise
             if not changes:
                 await self.barrier()
-        rows = plan_changes(changes, self.latest, now_ms, single_node=single_node, decided=decided)
+        is_low = self._store.admission.is_low
+        rows = plan_changes(
+            changes, self.latest, now_ms, single_node=single_node, decided=decided, is_low=is_low
+        )
         if not rows:
             if any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes):
                 # Another caller has made the same change, but it is not durable yet.
                 await self.barrier()
             return
-        if not (deletes_only or decided or over_limit):
-            self.check_limit(rows)
-        elif deletes_only and self.space is not None and self.space.limit is not None:
-            self.space.deleted_count += sum(one.key[TABLE_AT] in _DELETED_TABLES for one in changes)
+        space = self.space
+        if space is not None and space.limit is not None:
+            if not (deletes_only or decided or over_limit or space.fits(1)) and (
+                adds_content(rows) or adds_tombstones(rows, self.latest.get)
+            ):
+                raise space.limit_error()
+            space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
+        reserve = _CONTROL if control else _DELETION if deletes_only else _NONE
         try:
-            await self._commit(rows, deletes_only)
+            await self._commit(rows, reserve, over_limit)
         except DiskFull as error:
-            if self.space is None:
-                raise
-            raise self.space.disk_error("disk full: there is no room for metadata") from error
+            raise self._disk_error() from error
 
     def check_limit(self, rows: Sequence[Row]) -> None:
         """Raise DiskFull if the storage limit does not allow these rows."""
@@ -130,17 +150,46 @@ class Replica:
         if space is not None and not space.fits(1) and adds_content(rows):
             raise space.limit_error()
 
-    def _commit(self, rows: Sequence[Row], deletes_only: bool) -> asyncio.Future[None]:
+    def admit_setting(self, size: int) -> None:
+        """Raise DiskFull unless a client may add `size` bytes to the catalog.
+
+        Replicas cannot tell its change from one by the owner, and let both use the owner's reserve.
+        """
+        try:
+            self._store.admit(size, Reserve.ALLOWANCE if size else _DELETION)
+        except DiskFull as error:
+            raise self._disk_error() from error
+
+    @property
+    def is_low(self) -> bool:
+        """Whether little room is left for rows, on the disk or under the storage limit."""
+        return self._store.admission.is_low or (self.space is not None and self.space.is_near_limit)
+
+    def _disk_error(self) -> DiskFull:
+        cause = NO_ROOM_FOR_METADATA
+        return DiskFull(cause) if self.space is None else self.space.disk_error(cause)
+
+    def _commit(
+        self, rows: Sequence[Row], reserve: Reserve, is_needed: bool
+    ) -> asyncio.Future[None]:
         # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
         # caller is cancelled in the meantime.
         then = partial(self._notify, rows, self.resync_counts.changes(rows, self.latest.get))
         try:
-            return self._store.commit(rows, reserve=deletes_only, then=then)
+            return self._store.commit(rows, reserve=reserve, then=then)
         except DiskFull:
-            # Read repair, anti-entropy and catalog edits do not declare their deletions.
-            if deletes_only or not is_deletion(rows):
+            # Most writers cannot know what their rows do on this replica.
+            if is_control(rows):
+                reserve = _CONTROL
+            elif reserve:
                 raise
-        return self._store.commit(rows, reserve=True, then=then)
+            elif is_deletion(rows, self.latest.get):
+                reserve = _DELETION
+            elif is_needed:
+                reserve = Reserve.ALLOWANCE
+            else:
+                raise
+        return self._store.commit(rows, reserve=reserve, then=then)
 
     async def barrier(self) -> None:
         """Wait until everything that `latest` shows now is durable.
@@ -149,7 +198,7 @@ class Replica:
         Raises the same errors as `apply`.
         """
         if self._store.busy:
-            await self._store.commit((), reserve=True)
+            await self._store.commit((), reserve=_DELETION)
 
     def _notify(
         self, rows: Sequence[tuple[bytes, bytes | None]], queued: Sequence[CountChange]

@@ -75,14 +75,16 @@ def plan_changes(
     *,
     single_node: bool,
     decided: bool = False,
+    is_low: bool = False,
 ) -> list[tuple[bytes, bytes | None]]:
     """Return the rows to commit for `changes`, or an empty list if nothing changes.
 
     A value of None deletes the row. `view` must be the writers' view. `single_node` means that no
     other node stores any of these rows. A row that conflicts with a local fence is skipped, unless
-    a quorum has `decided` it. Raises StorageFailed if a row cannot be read.
+    a quorum has `decided` it. For `is_low`, see `WriteBatch`. Raises StorageFailed if a row cannot
+    be read.
     """
-    batch = WriteBatch(view, now_ms, single_node)
+    batch = WriteBatch(view, now_ms, single_node, is_low=is_low)
     if try_fast_path(batch, changes):
         return list(batch.rows.items())
     batch.rows.clear()

@@ -68,6 +68,11 @@ def postpone_for_retry(todo: bytes, now_us: int) -> list[Update]:
     return _postpone(todo, now_us + RETRY_US)
 
 
+def queue_entry(key: bytes, due_us: int) -> Update:
+    """Return the entry that queues the tombstone in row `key`."""
+    return Update(local_row(Table.TOMBSTONE, due_us.to_bytes(8, "big") + key), _FIRST)
+
+
 def done(todo: bytes) -> Update:
     return Update(todo, b"")
 

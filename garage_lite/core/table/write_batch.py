@@ -23,6 +23,10 @@ FENCE_DELAY_MS: Final = 30_000
 TOMBSTONE_DELAY_MS: Final = 25 * 3_600_000
 """How long a tombstone is kept: a day plus more than the lifetime of any message. After that, no
 replica can resurrect an older row."""
+UNQUEUED: Final = rowkeys.local_row(Table.NODE, b"unqueued tombstones/")
+"""The start of the rows that each name a key prefix under which tombstones are missing from the
+queue. The value is the time of the newest one, in milliseconds."""
+_WITH_LONG_KEYS: Final = frozenset({Table.OBJECT, Table.UPLOAD, Table.K2V_ITEM})
 
 
 @dataclass(slots=True)
@@ -38,6 +42,8 @@ class WriteBatch:
     """The keys in `rows` that the changes named directly, by bloom prefix."""
     aborted: tuple[bytes, ...] = ()
     """The keys of the object rows that a trigger has aborted."""
+    is_low: bool = False
+    """Whether the disk has so little room that a deletion must not need more than it frees."""
 
     def put(self, key: bytes, value: bytes | None, suffix: int) -> None:
         """Set a row and index it in `by_prefix`. `suffix` is its table's `suffix_bytes`."""
@@ -104,5 +110,9 @@ class WriteBatch:
             self.queue_tombstone(key)
 
     def queue_tombstone(self, key: bytes) -> None:
+        """Queue a tombstone. An entry repeats its key, so a full disk only notes the bucket."""
+        if self.is_low and rowkeys.table_of(key) in _WITH_LONG_KEYS:
+            self.rows[UNQUEUED + rowkeys.bucket_prefix_of(key)] = self.now_ms.to_bytes(8, "big")
+            return
         due_us = (self.now_ms + TOMBSTONE_DELAY_MS) * 1000
         self.rows[rowkeys.local_row(Table.TOMBSTONE, due_us.to_bytes(8, "big") + key)] = b"\x01"

@@ -64,6 +64,7 @@ async def fill(w: S3World, seed: int) -> int:
 async def test_deletions_make_room(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", DISK_MIB) as disk:
         async with S3World(disk, OPTIONS) as w:
+            w.files.space.metadata_has_room = w.metadata.accepts_data
             assert (await w.call("PUT", "/bucket")).status == 200
             fitted = []
             for turn in range(3):

@@ -131,6 +131,11 @@ class TableCoordinator:
         """Whether `compare_and_set` is available. A cluster needs intersecting quorums for it."""
         return self.single_node or self.registers.linearizable
 
+    @property
+    def replica(self) -> Replica:
+        """This node's own rows."""
+        return self._replica
+
     def latest(self) -> View:
         """Return this node's rows including writes that are not yet durable, as a guard must see
         them."""
@@ -158,6 +163,7 @@ class TableCoordinator:
         *,
         checks: Sequence[Precondition] = (),
         deletes_only: bool = False,
+        over_limit: bool = False,
         new: bool = True,
         offered: Offered | None = None,
     ) -> None:
@@ -171,6 +177,7 @@ class TableCoordinator:
         errors propagate, and in that case no quorum has applied anything.
 
         `deletes_only` lets the write use the space that a full disk reserves for deletions.
+        `over_limit` lets it pass the storage limit, and use the allowance of a full disk.
         `new=False` means that the rows were written before, so a replica skips those that it has
         fenced instead of rejecting the write. For `offered`, see
         core/cluster/block/pipelined_commit.py.
@@ -182,11 +189,13 @@ class TableCoordinator:
         rows = changes if bound is None else [*changes, bound]
         try:
             if self.single_node:
-                await self._single.write(rows, guard, checks, deletes_only)
+                await self._single.write(rows, guard, checks, deletes_only, over_limit)
             else:
                 flags = (WriteFlags.DELETES if deletes_only else 0) | (
                     0 if new else WriteFlags.MERGE
                 )
+                if over_limit:
+                    flags |= WriteFlags.OVER_LIMIT
                 await self._quorum.write(rows, guard, checks, flags, offered)
         finally:
             self._record_write({change.key[TABLE_AT] for change in changes}, self._time() - begun)

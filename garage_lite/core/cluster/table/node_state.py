@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from typing import Final
+
 from garage_lite.core.disk.replica import Replica
+from garage_lite.core.errors import DiskFull
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
+
+_CONTROL_WRITES_MAX: Final = 8
+"""Workers that save their progress again and again must not use up the owner's reserve."""
 
 
 class NodeState:
@@ -14,14 +21,25 @@ class NodeState:
     def __init__(self, replica: Replica, clock: Clock) -> None:
         self._replica = replica
         self._clock = clock
+        self._refused: Counter[str] = Counter()
 
     def get(self, name: str) -> bytes | None:
         return self._replica.durable.get(state_row(name))
 
-    async def set(self, name: str, value: bytes | None) -> None:
-        """Store a value durably. None or an empty value deletes it."""
-        change = Update(state_row(name), value or b"")
-        await self._replica.apply([change], self._clock.now_us() // 1000, None, deletes_only=True)
+    async def set(self, name: str, value: bytes | None, *, control: bool = False) -> None:
+        """Store a value durably. None or an empty value deletes it.
+
+        `control` lets it use the owner's reserve of a full disk. So may the first few values of
+        each name that find no other room, which lets a node start and the owner change a setting.
+        """
+        changes, now_ms = [Update(state_row(name), value or b"")], self._clock.now_us() // 1000
+        try:
+            await self._replica.apply(changes, now_ms, None, deletes_only=True)
+        except DiskFull:
+            self._refused[name] += 1
+            if not control and self._refused[name] > _CONTROL_WRITES_MAX:
+                raise
+            await self._replica.apply(changes, now_ms, None, deletes_only=True, control=True)
 
 
 def state_row(name: str) -> bytes:

@@ -30,6 +30,7 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.table.messages import read_preconditions
 from garage_lite.core.cluster.table.service import ReadOp, RowService
+from garage_lite.core.disk.growth import adds_content
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, Fenced, InvalidArgument
 from garage_lite.core.hlc import too_far_ahead
@@ -143,10 +144,12 @@ class PaxosAcceptorService:
             states.extend([promised] if promised is not None else [])
             changes.extend(_acceptor_changes(register, before, promised or state))
 
-        await self._apply(changes, guard)
+        included = [one.key for one in checks if one.kind is PreconditionKind.VERSION_INCLUDED]
+        # A client can name any number of new registers, but these have a version or a proposal.
+        is_known = bool(included or self.state(register).undecided)
+        await self._apply(register, changes, guard, reserve=is_known)
         if not states:
             return self.state(register).promised
-        included = [one.key for one in checks if one.kind is PreconditionKind.VERSION_INCLUDED]
         return await self._promised(register, states[0], down_to, included)
 
     async def accept(
@@ -188,7 +191,11 @@ class PaxosAcceptorService:
                 return
             changes.extend(_acceptor_changes(register, before, after))
 
-        await self._apply(changes, guard, decided=False)
+        deletes = not adds_content(request.proposal.rows)
+        is_needed = not _is_new_version(request)
+        await self._apply(
+            register, changes, guard, decided=False, reserve=deletes, over_limit=is_needed
+        )
         return refused[0] if refused else None
 
     def _check_conditions(self, before: Acceptor, proposal: Proposal) -> None:
@@ -224,7 +231,8 @@ class PaxosAcceptorService:
                 _acceptor_changes(register, before, before.learn(chosen.ballot, chosen.names))
             )
 
-        await self._apply(changes, guard)
+        is_accepted = self.state(register).accepted >= chosen.ballot
+        await self._apply(register, changes, guard, reserve=is_accepted)
 
     async def forget(self, register: bytes, up_to: Ballot) -> None:
         """Drop a register's state if nothing is undecided and no ballot above `up_to` was promised.
@@ -244,7 +252,7 @@ class PaxosAcceptorService:
             changes.append(Removal(ballot_row(register)))
             changes.append(Update(_floor_row(register), higher.encode()))
 
-        await self._apply(changes, guard)
+        await self._apply(register, changes, guard, reserve=True)
 
     def _learnable_rows(self, rows: Rows) -> list[Change]:
         """Return the learned rows, except accompanying versions that may still be aborted."""
@@ -280,7 +288,7 @@ class PaxosAcceptorService:
             before = self.state(register)
             changes.extend(_acceptor_changes(register, before, before.join(theirs)))
 
-        await self._apply(changes, guard)
+        await self._apply(register, changes, guard)
 
     async def raise_promise_floor(self, partition: int, ballot: Ballot) -> None:
         """Reject ballots below `ballot` for all registers of the partition that have no state here.
@@ -291,7 +299,7 @@ class PaxosAcceptorService:
         stored = self._replica.latest.get(row)
         state = Acceptor() if stored is None else Acceptor.decode(stored)
         higher = state.prepare(ballot) or state
-        await self._apply([Update(row, higher.encode())], lambda: None)
+        await self._apply(row, [Update(row, higher.encode())], lambda: None, reserve=True)
 
     def promised(self, register: bytes) -> Ballot | None:
         """Return the promised ballot, or None while a proposal is undecided."""
@@ -299,14 +307,30 @@ class PaxosAcceptorService:
         return None if state.undecided else state.promised
 
     async def _apply(
-        self, changes: Sequence[Change], guard: Callable[[], None], *, decided: bool = True
+        self,
+        register: bytes,
+        changes: Sequence[Change],
+        guard: Callable[[], None],
+        *,
+        decided: bool = True,
+        reserve: bool = False,
+        over_limit: bool = False,
     ) -> None:
         """Apply `changes`, which `guard` fills in atomically with the write.
 
-        `decided` means that the object rows among them were chosen.
+        `decided` means that the object rows among them were chosen. `reserve` lets them use the
+        space that a full disk reserves for deletions.
         """
         now_ms = self._clock.now_us() // 1000
-        await self._replica.apply(changes, now_ms, guard, False, decided=decided)
+        await self._replica.apply(
+            changes,
+            now_ms,
+            guard,
+            reserve,
+            decided=decided,
+            over_limit=over_limit,
+            control=table_of(register) == Table.ALIAS,
+        )
 
     async def _promised(
         self, register: bytes, state: Acceptor, down_to: bytes, included: list[bytes]

@@ -152,8 +152,12 @@ class QuorumTables:
             for sets, part in parts.items()
         ]
         if local:
-            reserve = bool(flags & WriteFlags.DELETES)
-            writes.append(self._replica.apply(local, self._clock.now_us() // 1000, None, reserve))
+            # A full coordinator stores its newest timestamp, and so does not stop the write.
+            is_state = all(table_of(one.key) == Table.NODE for one in local)
+            reserve = is_state or bool(flags & WriteFlags.DELETES)
+            control = any(is_catalog(one.key) for one in changes)
+            now_ms = self._clock.now_us() // 1000
+            writes.append(self._replica.apply(local, now_ms, None, reserve, control=control))
         if len(writes) == 1:
             await writes[0]
             return

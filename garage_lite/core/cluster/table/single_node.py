@@ -59,6 +59,7 @@ class SingleNodeTables:
         guard: Guard | None,
         checks: Sequence[Precondition],
         deletes_only: bool,
+        over_limit: bool = False,
     ) -> None:
         replica = self._replica
         if checks:
@@ -66,7 +67,9 @@ class SingleNodeTables:
         locked = self._layout.begin_write()
         try:
             now_ms = self._clock.now_us() // 1000
-            await replica.apply(changes, now_ms, guard, deletes_only, single_node=True)
+            await replica.apply(
+                changes, now_ms, guard, deletes_only, single_node=True, over_limit=over_limit
+            )
         finally:
             self._layout.end_write(locked)
 
@@ -83,7 +86,7 @@ class SingleNodeTables:
             changes.extend(rows)
 
         required = [*(function.conditions or ()), *checks]
-        await self.write(changes, decide, required, function.deletes_only)
+        await self.write(changes, decide, required, False, over_limit=function.deletes_only)
         return results[0], changes
 
     def versions_for_write(

@@ -57,7 +57,7 @@ class VersionChange(Protocol[T]):
 
     @property
     def deletes_only(self) -> bool:
-        """Whether the change may use the space that a full disk reserves for deletions."""
+        """Whether the change is a deletion, which the storage limit does not prevent."""
 
     def apply(self, prefix: bytes, versions: list[ObjectVersion]) -> tuple[T, Sequence[Update]]:
         """Decide on a single node's versions. Return the result and the rows to write."""

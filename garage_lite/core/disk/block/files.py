@@ -211,6 +211,7 @@ class BlockFiles:
         self.space = StorageSpace(
             state, options.node[:16], self._used_bytes, lambda: self._read(block_io.is_low)
         )
+        self.space.check_disks = lambda: self._read(block_io.check_room)
         self._count_against_limit(_USAGE, block_io.usage)
 
     @classmethod

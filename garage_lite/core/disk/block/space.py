@@ -25,6 +25,7 @@ from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import DiskFull, InvalidArgument
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 
+NO_ROOM_FOR_METADATA: Final = "disk full: there is no room for metadata"
 _LIMIT: Final = "storage limit"
 _LIMIT_BYTES_MAX: Final = 2**63 - 1
 _MEASURED_SECONDS: Final = 2.0
@@ -53,6 +54,10 @@ class StorageSpace:
         self.refusals = 0
         """Number of writes refused for lack of space since startup."""
         self.metadata_bytes: Callable[[], int] = lambda: 0
+        self.metadata_has_room: Callable[[int], bool] = lambda size: True
+        """Returns whether a block of this size leaves the metadata the room that it needs."""
+        self.check_disks: Callable[[], Awaitable[None]] | None = None
+        """Raises DiskFull if no data directory has room for a block."""
         self.deleted_count = 0
         """Objects and K2V items deleted under a limit since the metadata was last compacted."""
         self.has_old_peers: Callable[[], bool] = lambda: False
@@ -112,7 +117,12 @@ class StorageSpace:
 
     @contextmanager
     def reserve(self, size: int) -> Iterator[None]:
-        """Count `size` bytes against the limit while they are being written."""
+        """Count `size` bytes against the limit while they are being written.
+
+        Raises DiskFull if there is no room for their rows. They could take the metadata's reserve.
+        """
+        if not self.metadata_has_room(size):
+            raise DiskFull(NO_ROOM_FOR_METADATA)
         self._reserved_bytes += size
         try:
             yield
@@ -120,6 +130,19 @@ class StorageSpace:
             self._reserved_bytes -= size
 
     # --- a lack of space
+
+    async def refusal(self) -> str | None:
+        """Return why this node has no room for clients' writes, or None. Raises StorageFailed."""
+        if self.is_at_limit:
+            return "storage limit reached"
+        if not self.metadata_has_room(BLOCK_BYTES):
+            return NO_ROOM_FOR_METADATA
+        try:
+            if self.check_disks is not None:
+                await self.check_disks()
+        except DiskFull as error:
+            return error.message
+        return None
 
     def limit_error(self) -> DiskFull:
         """Record that the limit refused a write, and return the error for the client."""

@@ -3,6 +3,7 @@
 
     store            `MetadataStore`: reads, commits and backpressure
     options          the store's options and status report
+    reserve          which records a nearly full disk still accepts
     wal_writer       group commit to the WAL files, and their recycling
     memtables        the active and the frozen memtable
     sstable_files    reading and writing SSTable files

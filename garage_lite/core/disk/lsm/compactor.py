@@ -177,6 +177,8 @@ class Compactor:
         would otherwise use up the freed space."""
         self.disk_full = self.spare_owed
         """Whether a lack of space prevents flushing the memtable or creating a WAL file."""
+        self.refuses_data = False
+        """Whether the store refuses new data in order to prevent that. See reserve.py."""
         self._was_short = False
         self._waiting = False
         self._reads = 0
@@ -201,6 +203,11 @@ class Compactor:
         sstables = self._live_files.manifest.sstables
         late = len(sstables) > 2 * _RUNS_BEHIND and sstables[2 * _RUNS_BEHIND].tier == 0
         return late and bool(self._mergeable())
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a spare WAL file may be given up for a rewrite."""
+        return self.disk_full or self.refuses_data
 
     @property
     def stuck(self) -> bool:
@@ -376,7 +383,7 @@ class Compactor:
             except OSError as error:
                 if error.errno not in NO_SPACE_ERRNOS:
                     raise
-                if not (self.disk_full and await self._release_spare()):
+                if not (self.is_full and await self._release_spare()):
                     return False
         self._backoff = DiskFullBackoff()  # The jobs that lacked space may have it now.
         if self.spare_owed and self.free_bytes() >= 3 * self._wal.file_bytes:

@@ -31,7 +31,7 @@ _CHANGED_ROWS_MIN: Final = 32
 _IDLE_DIVISOR: Final = 1024
 _BUSY_DIVISOR: Final = 32
 """An estimate is due after 1/N of the store's rows have been written, where N is the divisor."""
-_LOW_SPACE_WAL_FILES: Final = 4
+LOW_SPACE_WAL_FILES: Final = 4
 """Free space, in WAL files, below which the disk counts as nearly full."""
 _PASSES_MAX: Final = 8
 
@@ -41,7 +41,8 @@ T = TypeVar("T")
 class Jobs(Protocol):
     """The part of the compactor that the reclaimer uses. compactor.py states the contracts."""
 
-    disk_full: bool
+    @property
+    def is_full(self) -> bool: ...
 
     def wake(self) -> None: ...
 
@@ -162,8 +163,8 @@ class Reclaimer:
             self._jobs.wake()
 
     def _is_low_on_space(self) -> bool:
-        least = _LOW_SPACE_WAL_FILES * self._options.log_file_bytes
-        return self._jobs.disk_full or self._jobs.free_bytes() < least
+        least = LOW_SPACE_WAL_FILES * self._options.log_file_bytes
+        return self._jobs.is_full or self._jobs.free_bytes() < least
 
     # --- rewriting
 
@@ -268,7 +269,7 @@ class Reclaimer:
         """Rewrite an SSTable if it is still there. Return False if there is no space for that."""
         if self._is_low_on_space():
             # A full disk gives up a spare WAL file for the rewrite.
-            spare = self._options.log_file_bytes if self._jobs.disk_full else 0
+            spare = self._options.log_file_bytes if self._jobs.is_full else 0
             if live_bytes > self._jobs.free_bytes() + spare:
                 return False
             if number in await self._live_files.kept_by_snapshots(self._snapshots):

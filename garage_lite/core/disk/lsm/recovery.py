@@ -23,7 +23,7 @@ from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.manifest import LsmManifest, decode_manifest, encode_manifest
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
-from garage_lite.core.lsm.wal import DROP, WalReader
+from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.ports import Files, OpenMode
 
 MANIFEST: Final = "manifest"
@@ -40,6 +40,8 @@ class Recovered:
     memtable: Memtable = field(default_factory=Memtable)
     opened: dict[int, SSTableFile] = field(default_factory=dict)
     closed: list[tuple[int, int]] = field(default_factory=list)
+    ends: dict[int, int] = field(default_factory=dict)
+    """The offset after the last record of each WAL file, by use."""
     spares: list[int] = field(default_factory=list)
     damaged: set[int] = field(default_factory=set)
     """Uses of the closed WAL files that could not be read completely."""
@@ -87,6 +89,7 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
         found.quarantined += [name for name in names if name.endswith(DAMAGED_SUFFIX)]
         _replay(files, directory, names, found)
         _remove_garbage(files, directory, names, found)
+        _trim_if_stuck(files, directory, found, log_file_bytes)
         for entry in found.manifest.sstables:
             found.opened[entry.number] = SSTableFile(files, directory, entry.number)
     except (PermissionError, NotADirectoryError, FileNotFoundError) as error:
@@ -155,8 +158,29 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
             file = files.open(path, OpenMode.UPDATE)
             file.sync()
             file.close()
+        found.ends[use] = reader.end
         found.closed.append((use, last or found.sequence))
     found.manifest = replace(found.manifest, damage=tuple(dict.fromkeys(damage)))
+
+
+def _trim_if_stuck(files: Files, directory: str, found: Recovered, log_file_bytes: int) -> None:
+    """Free the unwritten ends of the WAL files if there is no room to flush their rows.
+
+    A file is not written to again after a restart. Without this, a few restarts would use up all of
+    the WAL's reserved space.
+    """
+    room = files.free_bytes(directory) + (log_file_bytes if found.spares else 0)
+    if room >= found.memtable.bytes + log_file_bytes // 16:
+        return
+    for use, end in found.ends.items():
+        path, end = numbered_path(directory, LOG_PREFIX, use), end + -end % PAGE_BYTES
+        if use not in found.damaged and end < files.file_size(path):
+            file = files.open(path, OpenMode.UPDATE)
+            try:
+                file.truncate(end)
+                file.sync()
+            finally:
+                file.close()
 
 
 def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:

@@ -28,6 +28,7 @@ from garage_lite.core.disk.lsm.live_files import LiveFiles
 from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.options import CompactionReport, MetadataOptions, MetadataStatus
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS, Recovered, recover
+from garage_lite.core.disk.lsm.reserve import Admission, Reserve
 from garage_lite.core.disk.lsm.snapshot import WalPart, prune_snapshots, take_snapshot
 from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, min_bound
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
@@ -125,6 +126,7 @@ class MetadataStore:
     ) -> None:
         self.observer: RowObserver | None = None
         self.listing_observer: RowObserver | None = None
+        self.usage_observer: RowObserver | None = None
         self._loop = asyncio.get_running_loop()
         self._files = files
         self._directory = directory
@@ -181,6 +183,9 @@ class MetadataStore:
             lambda: self._memtables.freeze(self._sequence),
             self._on_compactor_progress,
             self._stop_writing,
+        )
+        self.admission = Admission(
+            self._compactor, self._wal, self._memtables, self._live_files, options
         )
         replayed = sorted(key for key in found.memtable.rows if options.suffix_bytes.get(key[0]))
         self._memtables.remove_needless_deletions(replayed, self._is_in_sstables)
@@ -302,7 +307,7 @@ class MetadataStore:
         self,
         rows: Sequence[Row],
         *,
-        reserve: bool = False,
+        reserve: Reserve = Reserve.NONE,
         then: Callable[[], None] | None = None,
     ) -> asyncio.Future[None]:
         """Write the rows as one atomic record. A value of None deletes the row.
@@ -313,7 +318,7 @@ class MetadataStore:
         Cancelling the future does not withdraw the write.
 
         `then` is called once the rows are durable, before the waiting caller resumes. `reserve`
-        marks a deletion, which may use the space reserved for deletions on a full disk.
+        is the reserved space that the record may use on a full disk.
 
         Raises DiskFull, Unavailable, or ValueError if the record exceeds TRANSACTION_BYTES_MAX.
         """
@@ -321,23 +326,36 @@ class MetadataStore:
         self._queued.add(rows)
         return self._enqueue(payload, ROWS, rows, [], then)
 
-    def _admit(self, rows: Sequence[Row], reserve: bool) -> bytes:
+    def _admit(self, rows: Sequence[Row], reserve: Reserve) -> bytes:
         if self._closed or self._failed:
             raise Unavailable(self._failed or "the metadata store is closed")
         payload = pack_rows(rows)
         if len(payload) > min(TRANSACTION_BYTES_MAX, self._wal.record_bytes_max):
             raise ValueError(f"a transaction of {len(payload)} bytes is too big")
-        if self._compactor.disk_full:
-            spares = len(self._wal.spares) - (0 if reserve else 1)
-            room = self._wal.room() + max(0, spares) * self._wal.file_bytes
-            needed = self._waiting_bytes + len(payload) + PAGE_BYTES * (len(self._waiting) + 2)
-            # Flushing is impossible, so part of the remaining memory is also reserved for
-            # deletions.
-            held_max = self._options.memtable_bytes * (2 if reserve else 1)
-            owed = self._compactor.spare_owed and not reserve
-            if owed or needed > room or self._memtables.active.bytes > held_max:
-                raise DiskFull
+        self.admit(len(payload) + ROW_OVERHEAD_BYTES * len(rows), reserve)
         return payload
+
+    def admit(self, size: int, reserve: Reserve) -> None:
+        """Account for a record of `size` bytes, as `commit` does. Raises DiskFull."""
+        queued = self._waiting_bytes
+        needed = queued + size + PAGE_BYTES * (len(self._waiting) + 2)
+        try:
+            self.admission.admit(size, queued, needed, reserve)
+        except DiskFull:
+            self._flush_if_in_the_way()
+            raise
+
+    def accepts_data(self, block_bytes: int = 0) -> bool:
+        """Return whether there is room for new rows, also beside a new block of `block_bytes`."""
+        accepts = self.admission.accepts_data(block_bytes)
+        if not accepts:
+            self._flush_if_in_the_way()
+        return accepts
+
+    def _flush_if_in_the_way(self) -> None:
+        if self._memtables.frozen is None and self.admission.flush_makes_room:
+            self._memtables.freeze(self._sequence)
+            self._compactor.wake()
 
     def _enqueue(
         self,
@@ -358,8 +376,11 @@ class MetadataStore:
     async def room(self) -> None:
         """Apply backpressure: wait while the WAL queue, a flush or compaction is too far behind.
 
-        Callers await this before they start a write.
+        Callers await this before they start a write. On a full disk it also waits for a compaction
+        if many rows have been deleted, and then raises its errors except DiskFull.
         """
+        if self.admission.needs_compaction:
+            await self.admission.compact()
         while self._crowded():
             future: asyncio.Future[None] = self._loop.create_future()
             self._waiters.append(future)
@@ -399,7 +420,7 @@ class MetadataStore:
             self._fail_records(batch[done:], DiskFull())
             batch = batch[:done]
             self._writing = overlay_of(batch, self._options.suffix_bytes)
-        for observer in (self.observer, self.listing_observer):
+        for observer in (self.observer, self.listing_observer, self.usage_observer):
             if observer is not None:
                 observer.written(self._writing.rows, self._writing.drops, self.get)
         for dropped in self._writing.drops:
@@ -480,7 +501,7 @@ class MetadataStore:
         As with `commit`, the deletion is in the writers' view at once and the future resolves when
         it is durable. The errors are also the same.
         """
-        payload = self._admit([(start, end)], reserve=True)
+        payload = self._admit([(start, end)], Reserve.DELETION)
         self._queued.drop(start, end)
         return self._enqueue(payload, DROP, (), [(start, end)])
 
@@ -492,7 +513,7 @@ class MetadataStore:
 
     async def flush(self) -> None:
         """Write everything that is durable now to SSTables."""
-        await self.commit([])
+        await self.commit([], reserve=Reserve.DELETION)
         while (
             self._memtables.frozen is not None or len(self._memtables.active) or self._wal.damaged
         ):
@@ -571,7 +592,7 @@ class MetadataStore:
                 "and hyphens"
             )
         if not self._failed:
-            await self.commit([], reserve=True)
+            await self.commit([], reserve=Reserve.DELETION)
         async with self._live_files.lock:
             use, length = self._wal.position
             closed = [done for done, _ in self._wal.closed]
@@ -609,6 +630,8 @@ class MetadataStore:
         return unflushed + sum([s.size for s in self._live_files.manifest.sstables])
 
     def status(self) -> MetadataStatus:
+        if self.admission.is_short:
+            self.admission.accepts_data()  # There may be room again.
         sstables = self._live_files.manifest.sstables
         return MetadataStatus(
             store_id=self._live_files.manifest.store_id,
@@ -623,7 +646,7 @@ class MetadataStore:
             merging_rows=self._compactor.merging,
             compacted_bytes=self._compactor.written_bytes,
             memtable_bytes=self._memtables.active.bytes,
-            disk_full=self._compactor.disk_full,
+            disk_full=self._compactor.is_full,
             damage=self._live_files.damage(),
             quarantined=tuple(self._wal.quarantined),
             failed=self._failed,

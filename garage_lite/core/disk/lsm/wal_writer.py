@@ -85,6 +85,7 @@ class WalWriter:
         self._file: File | None = None
         self._use = 0
         self._offset = 0
+        self._size = 0
         self._is_truncated = False
         self._last = next_sequence - 1
 
@@ -101,7 +102,7 @@ class WalWriter:
         while start < len(entries):
             if self._file is None:
                 try:
-                    self._begin_file()
+                    self._begin_file(HEADER_BYTES + len(entries[start][0]))
                 except DiskFull:
                     return start
             count = self._count_fitting(entries, start)
@@ -121,7 +122,7 @@ class WalWriter:
 
     def room(self) -> int:
         """Return the number of bytes left in the current file."""
-        return self.file_bytes - self._offset if self._file is not None else 0
+        return self._size - self._offset if self._file is not None else 0
 
     @property
     def position(self) -> tuple[int, int]:
@@ -134,7 +135,7 @@ class WalWriter:
             self._end_file()
 
     def _count_fitting(self, entries: Sequence[Entry], start: int) -> int:
-        room = min(self.file_bytes - self._offset, BATCH_BYTES_MAX + PAGE_BYTES)
+        room = min(self._size - self._offset, BATCH_BYTES_MAX + PAGE_BYTES)
         for place in range(start, len(entries)):
             room -= HEADER_BYTES + len(entries[place][0])
             if room < 0:
@@ -186,19 +187,26 @@ class WalWriter:
         was_cut, self._is_truncated = self._is_truncated, True
         return not was_cut
 
-    def _begin_file(self) -> None:
+    def _begin_file(self, record_bytes: int) -> None:
+        """Open a file that has room for a record. On a full disk it may be a small one."""
+        size = self.file_bytes
         use = next(self._numbers)
         target = numbered_path(self._directory, LOG_PREFIX, use)
         try:
             spare = numbered_path(self._directory, SPARE_PREFIX, self.spares.popleft())
             self._files.rename(spare, target)
         except IndexError:
-            self._preallocate(target)
+            free = self._files.free_bytes(self._directory)
+            if free < size:
+                size = max(record_bytes, min(size // 16, free // 2))
+                size += -size % PAGE_BYTES
+            self._preallocate(target, size)
         if self._durable:
             self._files.sync_directory(self._directory)
         mode = OpenMode.JOURNAL if self._durable else OpenMode.UPDATE
         self._file = self._files.open(target, mode)
         self._use = use
+        self._size = size
         self._offset = 0
         self._is_truncated = False
 
@@ -208,14 +216,14 @@ class WalWriter:
         if file is not None:
             file.close()
 
-    def _preallocate(self, path: str) -> None:
+    def _preallocate(self, path: str, size: int) -> None:
         """Create a zero-filled file, so that later writes change neither its size nor its
         extents."""
         file = self._files.open(path, OpenMode.CREATE)
         try:
-            zeros = bytes(min(MIB, self.file_bytes))
-            for offset in range(0, self.file_bytes, len(zeros)):
-                file.write_at(offset, [zeros[: self.file_bytes - offset]])
+            zeros = bytes(min(MIB, size))
+            for offset in range(0, size, len(zeros)):
+                file.write_at(offset, [zeros[: size - offset]])
             if self._durable:
                 file.sync()
         except OSError as error:
@@ -231,7 +239,7 @@ class WalWriter:
     def prepare_spare(self) -> None:
         """Create one more spare file. Raises DiskFull, OSError."""
         name = next(self._numbers)
-        self._preallocate(numbered_path(self._directory, SPARE_PREFIX, name))
+        self._preallocate(numbered_path(self._directory, SPARE_PREFIX, name), self.file_bytes)
         self.spares.append(name)
 
     def release_spare(self) -> bool:

@@ -178,9 +178,16 @@ class ItemWriter:
             items = [Update(key, item.encode()) for key, item in rows.items()]
             return [*items, Update(_DOT_COUNTER_ROW, dot_counter.encode())]
 
-        deletes = all(write.value is None for write in writes)
+        deletes = all(map(self._frees_space, writes[:WRITES_MAX]))
         await self._tables.write_local_first(compute, [bucket_exists(bucket)], deletes)
         return done
+
+    def _frees_space(self, write: ItemWrite) -> bool:
+        """Return whether a write deletes all values of an item that has some."""
+        if write.value is not None:
+            return False
+        item = self._item(write.key)
+        return not item.deleted and not item.newer_than(write.seen)
 
     def _assign_dots(
         self, writes: Sequence[ItemWrite], stored: bytes | None

@@ -3,8 +3,9 @@
 Deleting the current version of a key writes a marker that supersedes or hides the older versions.
 It is a plain write (see `commit.py`), and one read finds the newest timestamps of a whole batch. A
 single node omits the marker if the key has nothing to delete. A cluster writes it regardless, and
-garbage-collects it later. Deleting a version by id reads the version first, because its tombstone
-must record what it was. A conditional delete is a compare-and-set.
+garbage-collects it later, unless space is short. A marker that hides nothing is new data, for which
+there must be room. Deleting a version by id reads the version first, because its tombstone must
+record what it was. A conditional delete is a compare-and-set.
 
 In a bucket that may hold locks, every removal of a version is a compare-and-set too (see
 lock/changes.py). Elsewhere it requires that the bucket's versioning is unchanged, which fails
@@ -16,6 +17,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
+from itertools import compress
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -28,6 +31,7 @@ from garage_lite.core.cluster.table.version_changes import (
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import (
     CallerError,
+    DiskFull,
     ObjectLocked,
     PreconditionFailed,
     VersioningChanged,
@@ -74,6 +78,8 @@ it removes and the tombstone GC entry are 4 rows of up to 2.2 KiB each.
 """
 _LOOKUPS_MAX: Final = 64
 """Maximum concurrent reads and compare-and-sets of single keys."""
+_REFUSAL_US: Final = 600_000_000
+"""How long a coordinator reads before it deletes, after replicas had no room for its markers."""
 
 _NO_STAMPS: Final[Mapping[int, VersionTimestamp]] = MappingProxyType({})
 
@@ -226,7 +232,7 @@ class _Deletion:
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
             needs_check = wanted.version_id is not None and may_hold_locks(self._bucket)
-            if wanted.condition is not None or needs_check:
+            if wanted.condition is not None or (needs_check and not self._avoids_ballots):
                 conditional.append(self._delete_if(index, wanted, results))
             elif wanted.version_id is not None:
                 named.append((index, wanted))
@@ -251,38 +257,100 @@ class _Deletion:
         `sent` holds the timestamps of aborted earlier markers, which a few replicas may have
         stored.
         """
-        changes = []
-        markers = []
         prefixes = {index: object_prefix(self._bucket.id, one.key) for index, one in keys}
         newest = await self._tables.newest_clocks([prefixes[i] for i in prefixes if i not in sent])
+        hiding = await self._hiding(prefixes, newest) if self._reads_first else None
+        markers: dict[int, ObjectVersion] = {}
         for index, wanted in keys:
             prefix = prefixes[index]
-            known = self._tables.peek_versions(prefix)
-            if known is not None and self._has_nothing_to_hide(live_versions(known)):
+            if self._versioning is Versioning.OFF and hiding is not None and index not in hiding:
                 results[index] = _EMPTY_RESULT
                 continue
             if index in sent:
                 marker = self._marker(wanted, rewritten_timestamp(sent[index]), sent[index])
             else:
-                above = known[0].timestamp.clock if known else newest.get(prefix, 0)
-                marker = self._marker(wanted, self._tables.version_timestamp(above, self._new_id()))
-            markers.append((index, marker))
-            changes.append(Update(object_row(prefix, marker.timestamp), marker.encode()))
+                stamp = self._tables.version_timestamp(newest.get(prefix, 0), self._new_id())
+                marker = self._marker(wanted, stamp)
+            markers[index] = marker
             results[index] = self._result_for_marker(marker)
-        if not changes:
+        rows = {
+            index: Update(object_row(prefixes[index], marker.timestamp), marker.encode())
+            for index, marker in markers.items()
+        }
+        if not rows:
             await self._tables.barrier()
             return
         try:
-            await self._tables.write(changes, checks=self._checks, deletes_only=True)
+            await self._write_rows(rows, prefixes, hiding)
         except VersioningChanged:
             if sent:
                 raise
             maybe_stored = {
-                index: marker.timestamp
-                for (index, marker), row in zip(markers, changes, strict=True)
+                index: markers[index].timestamp
+                for index, row in rows.items()
                 if not self._tables.known_absent(row.key)
             }
             await self._rewrite_markers(keys, results, maybe_stored)
+
+    @property
+    def _reads_first(self) -> bool:
+        """Whether it is worth a read to know which delete markers hide nothing."""
+        return self._tables.single_node or self._is_short_of_space
+
+    @property
+    def _avoids_ballots(self) -> bool:
+        """Whether delete markers, which are never locked, are removed by a plain write.
+
+        A compare-and-set leaves a row on each replica for a day, which may be as large as a marker.
+        """
+        return not self._tables.single_node and self._is_short_of_space
+
+    @property
+    def _is_short_of_space(self) -> bool:
+        if self._tables.replica.is_low:
+            return True
+        refused_us = self._storage.marker_refused_us
+        return refused_us is not None and (
+            self._storage.clock.monotonic_us() - refused_us < _REFUSAL_US
+        )
+
+    async def _hiding(self, prefixes: Mapping[int, bytes], newest: dict[bytes, int]) -> set[int]:
+        """Return the indexes of the keys whose current version has data, each key once.
+
+        Raise the clock values in `newest` to those that were found.
+        """
+        first = {prefix: index for index, prefix in reversed([*prefixes.items()])}
+
+        async def has_data(prefix: bytes) -> bool:
+            versions = self._tables.peek_versions(prefix)
+            if versions is None:
+                async with self._lookups:
+                    versions = decode_versions(await self._tables.versions(prefix))
+            if versions:
+                newest[prefix] = max(newest.get(prefix, 0), versions[0].timestamp.clock)
+            alive = live_versions(versions)
+            return bool(alive) and alive[0].has_data
+
+        found = await self._tables.read_each(has_data, first)
+        return set(compress(first.values(), found))
+
+    async def _write_rows(
+        self, rows: Mapping[int, Update], prefixes: Mapping[int, bytes], hiding: set[int] | None
+    ) -> None:
+        """Write markers. Without space, write those that hide an object, and fail the others."""
+        write = partial(self._tables.write, checks=self._checks)
+        if hiding is not None and hiding >= rows.keys():
+            await write([*rows.values()], over_limit=True)
+            return
+        try:
+            await write([*rows.values()])
+        except DiskFull:
+            self._storage.marker_refused_us = self._storage.clock.monotonic_us()
+            hiding = await self._hiding(prefixes, {}) if hiding is None else hiding
+            if hiding:
+                await write([rows[index] for index in sorted(hiding)], over_limit=True)
+            if len(hiding) < len(rows):
+                raise
 
     async def _rewrite_markers(
         self,
@@ -364,21 +432,27 @@ class _Deletion:
         return _result_for_removal(version_id, found)
 
     async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
-        """Delete versions by id, in one write."""
+        """Delete versions by id, in one write unless they may be locked."""
         targets = []
         for _, wanted in keys:
             prefix = object_prefix(self._bucket.id, wanted.key)
             targets.append((prefix, version_row_keys(prefix, wanted.version_id or "")))
         changes = []
+        locked: list[tuple[int, DeleteKey]] = []
         found = await self._look_up(targets)
         for (index, wanted), (prefix, _), rows in zip(keys, targets, found, strict=True):
             version_id = wanted.version_id or ""
             version = live_version_by_id(rows, version_id)
             results[index] = _result_for_removal(version_id, version)
-            if version is not None:
+            if version is not None and version.has_data and may_hold_locks(self._bucket):
+                locked.append((index, wanted))
+            elif version is not None:
                 changes.append(removal_of(prefix, version))
+        await asyncio.gather(*(self._delete_if(*one, results) for one in locked))
         if not changes:
             await self._tables.barrier()
+        elif may_hold_locks(self._bucket):
+            await self._tables.write(changes, deletes_only=True, new=False)
         elif not await _remove_plainly(self._storage, self._bucket, changes):
             now = await self._with_current_versioning()
             await asyncio.gather(*(now._delete_if(*one, results) for one in keys))

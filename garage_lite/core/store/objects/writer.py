@@ -44,7 +44,7 @@ from garage_lite.core.cluster.block.staging import NewBlock, StagedBatch, commit
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.disk.replica import Guard
-from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
 from garage_lite.core.ids import BucketId, DataId, NodeId
 from garage_lite.core.limits import (
     BLOCK_BYTES,
@@ -127,6 +127,8 @@ class Storage:
     keyring: Keyring = field(kw_only=True)
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
     events: EventQueues = field(init=False)
+    marker_refused_us: int | None = field(default=None, init=False)
+    """When replicas last had no room for delete markers, on the monotonic clock."""
 
     def __post_init__(self) -> None:
         self.events = EventQueues(self.tables, self.clock)
@@ -384,9 +386,10 @@ class DataWriter:
             if self._begun is None:
                 return
             tables = self._storage.tables
-            if await _failed(self._begun) and tables.known_absent(self._row):
-                # Nothing was written. Tombstones of rejected writes must not use up the space that
-                # a full disk reserves for deletions.
+            # Tombstones of rejected writes must not use up the space that a full disk reserves for
+            # deletions. A replica that has the pending row uses it by itself.
+            is_stored = not await _failed(self._begun)
+            if not is_stored and tables.known_absent(self._row):
                 return
             if self._only_pipelined:
                 # Peers may have applied the commit although this node has not. If this node is
@@ -400,7 +403,9 @@ class DataWriter:
                 # fails and the data stays.
                 not_done = Precondition(PreconditionKind.NOT_DONE, self._row)
                 await tables.fence(self._pending(PendingState.FENCED), not_done)
-            await tables.write([self._pending(PendingState.REMOVED)], deletes_only=True)
+            await tables.write([self._pending(PendingState.REMOVED)], deletes_only=is_stored)
+        except DiskFull:
+            log.debug("data %s of a refused upload is left for later", self.data.hex())
         except GarageLiteError as error:
             # The pending row remains, so the worker for abandoned writes will find it.
             log.warning("data %s of a failed upload is left for later: %s", self.data.hex(), error)

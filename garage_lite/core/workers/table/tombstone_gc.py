@@ -2,7 +2,10 @@
 
 Each tombstone is queued in the WAL record that creates it, as a TOMBSTONE row ordered by due time.
 `core/table/tombstones.py` defines the conditions for dropping one. A single node has no peers to
-consult.
+consult, and does not wait for the due time while it is short of space.
+
+A node with little room notes only the buckets of its tombstones (see `WriteBatch.queue_tombstone`).
+The worker later searches those buckets and queues what it finds.
 """
 
 from __future__ import annotations
@@ -10,15 +13,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.layout.ownership import nodes_of
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
-from garage_lite.core.errors import Unavailable
+from garage_lite.core.errors import DiskFull, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import (
     Table,
+    after_prefix,
     object_prefix_of,
     table_of,
     timestamp_of,
@@ -32,8 +36,10 @@ from garage_lite.core.table.tombstones import (
     is_tombstone_row,
     postpone_for_retry,
     postpone_until_turn,
+    queue_entry,
     row_of,
 )
+from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS, UNQUEUED
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -43,8 +49,23 @@ BATCH: Final = 96
 """Rows dropped per WAL record. Their derived changes are computed without yielding to the event
 loop."""
 POLL_SECONDS: Final = 60.0
+LOW_POLL_SECONDS: Final = 5.0
+_QUIET_US: Final = 2_000_000
+"""A single node searches a bucket once its deletions have paused for this long."""
+_DELAY_US: Final = TOMBSTONE_DELAY_MS * 1000
+_EARLY_AGE_US: Final = 30_000_000
+"""The age from which a single node that is short of space drops a tombstone. Until then a client
+can repeat a CompleteMultipartUpload."""
 
 QueueEntry = tuple[bytes, bytes]
+
+
+class _Search(NamedTuple):
+    """A search for the unqueued tombstones that the UNQUEUED row `key` stands for."""
+
+    key: bytes
+    value: bytes
+    position: bytes
 
 
 class TombstoneGcWorker:
@@ -60,11 +81,14 @@ class TombstoneGcWorker:
         self._calls = sync.tombstones
         self._node = sync.cluster.node
         self._collected = 0
+        self._search: _Search | None = None
+        self._search_at_us: dict[bytes, int] = {}
+        """When to search each bucket with unqueued tombstones, even if it keeps getting more."""
 
     async def work(self) -> StepResult:
         due = await self._due()
         if not due:
-            return IDLE
+            return await self._queue_unqueued()
         if self._tables.single_node:
             changes: list[Change] = [done(queue_key) for queue_key, _ in due]
             changes += [
@@ -89,6 +113,56 @@ class TombstoneGcWorker:
             ended += await self._collect(owners, queue_keys)
         await self._tables.write(ended, deletes_only=True)
         return BUSY
+
+    async def _queue_unqueued(self) -> StepResult:
+        """Queue one batch of the tombstones that were left out of the queue for lack of space."""
+        view, now_us = self._tables.durable(), self._clock.now_us()
+        search, self._search = self._search or self._next_search(now_us), None
+        if search is None:
+            return IDLE
+        is_old = self._are_old(search.key, now_us)
+        due_us = now_us if is_old else now_us + _DELAY_US
+        end = after_prefix(search.key.removeprefix(UNQUEUED))
+        batch = next((one for one in view.scan(search.position, end) if one[0]), ([], []))
+        rows = [*zip(*batch, strict=True)][:BATCH]
+        changes = [queue_entry(key, due_us) for key, value in rows if self._is_garbage(key, value)]
+        try:
+            if changes:
+                await self._tables.write(changes, deletes_only=is_old)
+        except DiskFull:
+            if is_old:
+                raise
+            return IDLE  # On a disk that stays full, they grow old instead.
+        if rows:
+            self._search = search._replace(position=rows[-1][0] + b"\x00")
+        else:
+            await self._tables.rows.drop_equal([(search.key, search.value)])
+            self._search_at_us.pop(search.key, None)
+        return BUSY
+
+    def _next_search(self, now_us: int) -> _Search | None:
+        for keys, values in self._tables.durable().scan(UNQUEUED, after_prefix(UNQUEUED)):
+            for key, value in zip(keys, values, strict=True):
+                at_us = self._search_at_us.setdefault(key, int.from_bytes(value) * 1000 + _DELAY_US)
+                is_single = self._tables.single_node
+                if now_us >= (int.from_bytes(value) * 1000 + _QUIET_US if is_single else at_us):
+                    return _Search(key, value, key.removeprefix(UNQUEUED))
+        return None
+
+    def _are_old(self, unqueued: bytes, now_us: int) -> bool:
+        """Return whether every tombstone that a search finds now may be collected."""
+        if self._tables.single_node:
+            return True
+        view = self._tables.durable()
+        newest_us = int.from_bytes(view.get(unqueued) or b"") * 1000
+        waiting = view.scan(due_before(now_us)[1], after_prefix(bytes((Table.TOMBSTONE,))))
+        return newest_us + _DELAY_US <= now_us and not any(keys for keys, _ in waiting)
+
+    def _is_garbage(self, key: bytes, value: bytes) -> bool:
+        if table_of(key) != Table.OBJECT:
+            return is_tombstone_row(key, value)
+        version = ObjectVersion.decode(timestamp_of(key), value)
+        return version.removed or version.is_tombstone
 
     async def _collect(self, owners: Sequence[NodeId], queue_keys: Sequence[bytes]) -> list[Change]:
         """Try to drop the tombstones on all replicas, and return the resulting changes to their
@@ -147,14 +221,22 @@ class TombstoneGcWorker:
         return bool(self._tables.durable().with_prefix(undecided_row(object_prefix_of(key)), 1))
 
     async def wait(self) -> None:
-        await asyncio.sleep(POLL_SECONDS)
+        for _ in range(int(POLL_SECONDS / LOW_POLL_SECONDS)):
+            await asyncio.sleep(LOW_POLL_SECONDS)
+            if self._is_early:
+                return
+
+    @property
+    def _is_early(self) -> bool:
+        return self._tables.single_node and self._tables.replica.is_low
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(freeform=(f"{self._collected} since the start",))
 
     async def _due(self) -> list[QueueEntry]:
         found: list[QueueEntry] = []
-        async for keys, values in self._tables.scan(*due_before(self._clock.now_us())):
+        until_us = self._clock.now_us() + (_DELAY_US - _EARLY_AGE_US if self._is_early else 0)
+        async for keys, values in self._tables.scan(*due_before(until_us)):
             found += zip(keys, values, strict=True)
             if len(found) >= BATCH:
                 break

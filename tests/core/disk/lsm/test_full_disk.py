@@ -115,7 +115,7 @@ def test_a_disk_that_stays_full_is_hardly_written_to() -> None:
         with pytest.raises(DiskFull):
             for number in range(10_000):
                 await asyncio.wait_for(store.room(), 60)
-                await store.commit([(b"\x20\x00%05d" % number, b"v" * 500)])
+                await store.commit([(b"\x20\x00%05d" % number, b"v" * 500)], reserve=True)
         made: list[str] = []
 
         def note(call: str, path: str) -> int:
