@@ -55,12 +55,18 @@ def _read(path: str) -> str:
 async def public(context: Context, api: Api) -> None:
     bucket = await _switch(context, api, "SetBucketPublic")
     print(f"Public access: {public_routes_text(bucket) or 'none'}")
+    if blocked := public_routes_text(bucket, "blockedRoutes"):
+        print(f"Suspended by the public access block: {blocked}")
     print_public_access(bucket)
+    if sys.stderr.isatty():
+        print("Presigned URLs work until they expire or their key is deleted.", file=sys.stderr)
 
 
 async def block_public_access(context: Context, api: Api) -> None:
     bucket = await _switch(context, api, "SetBucketPublicAccessBlock")
     print(f"Public access block: {', '.join(bucket.get('publicAccessBlock', ())) or 'disabled'}")
+    if bucket.get("publicAccessBlock") and (routes := public_routes_text(bucket)):
+        print(f"Still open: {routes}")
     print_public_access(bucket)
 
 

@@ -120,14 +120,16 @@ def _print_rules(bucket: dict[str, Any]) -> None:
     print_public_access(bucket)
 
 
-def public_routes_text(bucket: dict[str, Any]) -> str:
+def public_routes_text(bucket: dict[str, Any], member: str = "publicRoutes") -> str:
     names = {
         "policy": "bucket policy",
         "network": "bucket policy (certain networks only)",
         "acl": "bucket ACL",
         "objectAcls": "objects with the ACL public-read",
     }
-    return ", ".join(names.get(route) or route for route in bucket.get("publicRoutes", ()))
+    if links := bucket.get("shareLinks"):
+        names["shareLinks"] = f"share links ({links['count']}, until {format_time(links['until'])})"
+    return ", ".join(names.get(route) or route for route in bucket.get(member, ()))
 
 
 def print_public_access(bucket: dict[str, Any]) -> None:

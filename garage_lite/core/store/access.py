@@ -7,23 +7,26 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from garage_lite.core.errors import AccessDenied, AclConflict, MalformedPolicy, NotAllowedHere
 from garage_lite.core.model.access.exposure import (
     PublicRoute,
     public_routes,
+    unblocked_routes,
     with_public_read,
     without_public_read,
 )
 from garage_lite.core.model.access.parser import parse_policy, policy_text
 from garage_lite.core.model.access.presets import stored_text
 from garage_lite.core.model.access.settings import (
+    ACL_GENERATION,
     OWNERSHIP,
     PUBLIC_ACCESS_BLOCK,
     Block,
     Ownership,
     blocks,
+    has_object_acls,
     policy_document,
 )
 from garage_lite.core.model.buckets import Bucket
@@ -31,6 +34,8 @@ from garage_lite.core.model.policy import PolicyDocument
 from garage_lite.core.store.buckets import Buckets, Setting
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.wire.features import Feature
+
+_BY_POLICY: Final = frozenset([PublicRoute.POLICY, PublicRoute.NETWORK])
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,16 +92,22 @@ class BucketAccess:
         await self.buckets.configure(bucket.id, {"policy": document}, based_on=bucket)
 
     async def make_private(self, bucket: Bucket) -> None:
-        """Close every route in `public_routes`, and keep the policy's other statements.
+        """Close every route except share links, even if the public access block suspends it.
 
-        Raises NotAllowedHere, before any change, if the policy must be edited by hand, and
-        OperationAborted if a setting was changed concurrently.
+        The policy keeps its other statements. Raises NotAllowedHere, before any change, if a policy
+        that is in effect must be edited by hand, and OperationAborted if a setting was changed
+        concurrently.
         """
-        routes, text = public_routes(bucket), stored_text(bucket)
+        routes, text = unblocked_routes(bucket, has_links=False), stored_text(bucket)
         settings: dict[Setting, Any] = {}
-        if text is not None and {PublicRoute.POLICY, PublicRoute.NETWORK} & set(routes):
-            settings["policy"] = _edited_policy(without_public_read(text))
-        if PublicRoute.ACL in routes:
+        if text is not None and not _BY_POLICY.isdisjoint(routes):
+            try:
+                settings["policy"] = _edited_policy(without_public_read(text))
+            except NotAllowedHere:
+                # A suspended policy stays as it is, and is reported as a blocked route.
+                if not _BY_POLICY.isdisjoint(public_routes(bucket, has_links=False)):
+                    raise
+        if bucket.acl.value is not None:
             settings["acl"] = None
         if PublicRoute.WEBSITE in routes:
             settings["website"] = None
@@ -116,12 +127,22 @@ class BucketAccess:
         await self.buckets.set_documents(bucket.id, {PUBLIC_ACCESS_BLOCK: document})
 
     async def set_ownership(self, bucket: Bucket, ownership: Ownership | None) -> None:
-        """Store or remove the object ownership. Raises AclConflict."""
+        """Store or remove the object ownership. Raises AclConflict.
+
+        Switching ACLs on again ends the public ACLs of all earlier uploads.
+        """
+        bucket = self.catalog.bucket_by_id(bucket.id)
         if ownership is Ownership.ENFORCED and bucket.acl.value is not None:
             raise AclConflict
+        documents: dict[str, Any] = {OWNERSHIP: ownership and ownership.value}
         if ownership is not None:
             self.require_feature(Feature.ACCESS_CONTROL)
-        await self.buckets.set_documents(bucket.id, {OWNERSHIP: ownership and ownership.value})
+        before = bucket.documents.entries.get(OWNERSHIP)
+        if ownership not in (None, Ownership.ENFORCED) and before and not has_object_acls(bucket):
+            self.require_feature(Feature.ACL_GENERATIONS)
+            # Nodes that do this at the same time choose the same value.
+            documents[ACL_GENERATION] = before.timestamp_us
+        await self.buckets.set_documents(bucket.id, documents)
 
 
 def _edited_policy(text: str | None) -> PolicyDocument | None:

@@ -373,7 +373,7 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
 def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
     tags = from_attributes(source.attributes) if request.tags is None else request.tags
     attributes = with_writer(initial_attributes(tags), request.writer)
-    return with_acl(with_initial_lock(attributes, request.lock), request.acl)
+    return with_acl(with_initial_lock(attributes, request.lock), request.bucket, request.acl)
 
 
 async def _blocks_of(

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, Block, blocks
+from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
@@ -92,7 +92,7 @@ def action_for(history: KeyHistory) -> RestoreAction:
 
 def restored_acl(bucket: Bucket, then: ObjectVersion) -> str | None:
     """Return the ACL for a copy of `then`: its own, unless the bucket blocks new public ACLs."""
-    acl: str | None = then.attributes.get(ACL_ATTRIBUTE)
+    acl = acl_of(bucket, then)
     return None if acl == PUBLIC_READ and blocks(bucket, Block.NEW_ACLS) else acl
 
 
@@ -102,10 +102,10 @@ def is_equivalent(bucket: Bucket, current: ObjectVersion, then: ObjectVersion) -
     same_content = (current.size, current.etag_text) == (then.size, then.etag_text) or (
         current.attributes.get(RESTORED_FROM) == then.timestamp.text
     )
-    acls = then.attributes.get(ACL_ATTRIBUTE), restored_acl(bucket, then)
+    acls = acl_of(bucket, then), restored_acl(bucket, then)
     return (
         same_content
-        and current.attributes.get(ACL_ATTRIBUTE) in acls
+        and acl_of(bucket, current) in acls
         and (current.meta.encryption is not None or then.meta.encryption is None)
         and sorted(current.meta.headers) == sorted(then.meta.headers)
         and from_attributes(current.attributes) == from_attributes(then.attributes)

@@ -27,7 +27,7 @@ from garage_lite.core.store.settings import SharedSettings
 
 TOKEN_BYTES: Final = 16
 _PREFIX: Final = "links:"
-_REVOKED_MAX: Final = 600
+_REVOKED_MAX: Final = 500
 """Beyond this number, a node forgets the revocations of links that their creator has removed."""
 _SKEW_MS: Final = 86_400_000
 """How long another node's link counts as valid for a node whose clock is behind."""
@@ -66,6 +66,11 @@ def valid_links(catalog: CatalogCache, now_ms: int) -> list[ShareLink]:
     revoked = _revoked(catalog)
     found = (link for link in _stored(catalog) if _is_valid(catalog, link, revoked, now_ms))
     return sorted(found, key=lambda link: link.expires_ms)
+
+
+def bucket_links(catalog: CatalogCache, bucket: BucketId, now_ms: int) -> list[ShareLink]:
+    """Return the valid links of one bucket, the first to expire first."""
+    return [link for link in valid_links(catalog, now_ms) if link.bucket == bucket.hex()]
 
 
 def find_link(catalog: CatalogCache, token: str, now_ms: int) -> ShareLink | None:
@@ -117,11 +122,21 @@ class ShareLinks:
         await self._change(edit, now_ms)
 
     async def revoke(self, link: ShareLink, now_ms: int) -> None:
+        await self._revoke([link], now_ms)
+
+    async def revoke_all(self, bucket: BucketId, now_ms: int) -> None:
+        """Revoke the links of a bucket, also those that only a slow clock still accepts."""
+        await self._catalog.ensure_fresh()
+        if found := bucket_links(self._catalog, bucket, now_ms - _SKEW_MS):
+            await self._revoke(found, now_ms)
+
+    async def _revoke(self, ended: _Links, now_ms: int) -> None:
         def edit(links: _Links, revoked: _Revoked) -> None:
-            if link in links:
-                links.remove(link)
-            else:
-                revoked[link.id] = link.expires_ms
+            for link in ended:
+                if link in links:
+                    links.remove(link)
+                else:
+                    revoked[link.id] = link.expires_ms
 
         await self._change(edit, now_ms)
 

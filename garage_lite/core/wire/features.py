@@ -32,6 +32,8 @@ class Feature(Enum):
     ENCRYPTION = 2, "Server-side encryption"
     NOTIFICATIONS = 2, "Event notification"
     SHARE_LINKS = 2, "Revocable share links"
+    ACL_GENERATIONS = 3, "Switching ACLs on again"
+    BLOCKED_SHARE_LINKS = 3, "Blocking share links"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

@@ -2,6 +2,8 @@
 
 import pytest
 
+from garage_lite.cli.remote.bucket import public_routes_text
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.limits import SHARE_LINKS_MAX
 from garage_lite.core.store.share_links import (
     ShareLink,
@@ -75,3 +77,29 @@ async def test_a_full_list_has_room_again_after_a_revocation(lone, key_bytes, mo
 def test_the_log_hides_a_token():
     line = request_line("GET", f"/_s/{token_text(bytes(16))}?a", 200, 0, 0, "key", "-", "1", "")
     assert line.startswith("GET /_s/...?a 200")
+
+
+async def test_make_private_revokes_the_bucket_s_links_of_every_node(lone):
+    bucket, other, catalog = await lone.bucket(), await lone.bucket("other"), lone.context.catalog
+    now_ms = lone.context.now_ms()
+    kept = link_to(other, 3, expires_ms=now_ms + DAY)
+    await links_of(lone, 2).add(kept, now_ms)
+    for number in (1, 2):
+        await links_of(lone, number).add(link_to(bucket, number, "k", now_ms + DAY), now_ms)
+    shown = await lone.do("GetBucketInfo", {"id": bucket})
+    assert (shown["publicRoutes"], shown["shareLinks"]["count"]) == (["shareLinks"], 2)
+    assert public_routes_text(shown).startswith("share links (2, until ")
+    for _ in range(2):
+        shown = await lone.do("SetBucketPublic", {"bucketId": bucket, "enabled": False})
+        assert not {"publicRoutes", "shareLinks"} & set(shown)
+        assert valid_links(catalog, now_ms) == [kept]
+
+
+async def test_blocked_links_count_as_open_while_an_older_node_serves_them(lone, monkeypatch):
+    bucket, now_ms = await lone.bucket(), lone.context.now_ms()
+    await links_of(lone, 2).add(link_to(bucket, 1, "k", now_ms + DAY), now_ms)
+    shown = await lone.do("SetBucketPublicAccessBlock", {"bucketId": bucket, "enabled": True})
+    assert (shown.get("publicRoutes"), shown["blockedRoutes"]) == (None, ["shareLinks"])
+    monkeypatch.setattr(FeatureGate, "supports", lambda _, feature: feature.level <= 2)
+    shown = await lone.do("GetBucketInfo", {"id": bucket})
+    assert (shown["publicRoutes"], shown.get("blockedRoutes")) == (["shareLinks"], None)

@@ -7,7 +7,13 @@ import random
 
 import pytest
 
-from garage_lite.core.model.access.settings import OWNERSHIP, PUBLIC_ACCESS_BLOCK, Block
+from garage_lite.core.model.access.settings import (
+    ACL_ATTRIBUTE,
+    OWNERSHIP,
+    PUBLIC_ACCESS_BLOCK,
+    Block,
+    is_public_object,
+)
 from garage_lite.core.model.rowkeys import upload_row
 from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.versions import emptying, scan
@@ -177,6 +183,39 @@ async def test_every_public_route_is_reported_blocked_and_closed(lone):
     await buckets.set_documents(bucket.id, {PUBLIC_ACCESS_BLOCK: None})
     shown = await switch(bucket, "SetBucketPublic", False)
     assert not {"publicRoutes", "publicAccess", "websiteConfig"} & set(shown)
+
+
+async def test_make_private_also_closes_the_routes_that_the_block_suspends(lone):
+    bucket = await new_bucket(lone)
+    website = {"websiteAccess": {"enabled": True, "indexDocument": "index.html"}}
+    await lone.do("UpdateBucket", {"id": bucket.hex, "body": website})
+    await lone.context.buckets.configure(bucket.id, {"acl": "public-read"})
+    await switch(bucket, "SetBucketObjectAcls", True)
+    await switch(bucket, "SetBucketPublic", True)
+    shown = await switch(bucket, "SetBucketPublicAccessBlock", True)
+    assert shown["blockedRoutes"] == ["policy", "acl", "objectAcls", "website"]
+    assert "blockedRoutes" not in await switch(bucket, "SetBucketPublic", False)
+    assert "publicRoutes" not in await switch(bucket, "SetBucketPublicAccessBlock", False)
+
+    await set_policy(bucket, READ_ALL | {"Action": "s3:PutObject"})
+    await switch(bucket, "SetBucketPublicAccessBlock", True)
+    assert (await switch(bucket, "SetBucketPublic", False))["blockedRoutes"] == ["policy"]
+
+
+async def test_going_back_in_time_does_not_revive_a_public_acl(lone):
+    bucket = await new_bucket(lone)
+    await switch(bucket, "SetBucketVersioning", True)
+    await switch(bucket, "SetBucketObjectAcls", True)
+    await bucket.put(b"k", b"old")
+    await lone.objects.set_attribute(bucket.id, b"k", None, ACL_ATTRIBUTE, "public-read")
+    assert is_public_object(bucket.row, await lone.objects.head(bucket.id, b"k"))
+    then = bucket.moment()
+    await bucket.put(b"k", b"newer")
+    await switch(bucket, "SetBucketPublic", False)
+    await switch(bucket, "SetBucketObjectAcls", True)
+    await bucket.restore(then)
+    restored = await lone.objects.head(bucket.id, b"k")
+    assert restored.size == 3 and not is_public_object(bucket.row, restored)
 
 
 async def test_the_switch_keeps_other_statements_even_for_a_deleted_key(lone):

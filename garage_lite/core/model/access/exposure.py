@@ -3,6 +3,7 @@ policy that open and close it."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
@@ -11,6 +12,7 @@ from garage_lite.core.model.access.actions import GET_OBJECT
 from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.presets import edit_statements
 from garage_lite.core.model.access.settings import (
+    PUBLIC_ACCESS_BLOCK,
     Block,
     blocks,
     has_public_objects,
@@ -33,9 +35,10 @@ class PublicRoute(StrEnum):
     OBJECT_ACLS = "objectAcls"
     """Single objects may be public. Only a scan of all objects could tell whether any is."""
     WEBSITE = "website"
+    SHARE_LINKS = "shareLinks"
 
 
-def public_routes(bucket: Bucket) -> list[PublicRoute]:
+def public_routes(bucket: Bucket, *, has_links: bool) -> list[PublicRoute]:
     """Return the routes that the public access block leaves open. Deny statements can narrow
     them."""
     policy = policy_of(bucket)
@@ -53,8 +56,15 @@ def public_routes(bucket: Bucket) -> list[PublicRoute]:
         PublicRoute.ACL: is_listed_by_acl(bucket),
         PublicRoute.OBJECT_ACLS: has_public_objects(bucket),
         PublicRoute.WEBSITE: bucket.website.value is not None and not blocks(bucket, Block.POLICY),
+        PublicRoute.SHARE_LINKS: has_links and not blocks(bucket, Block.POLICY),
     }
     return [route for route in PublicRoute if is_open[route]]
+
+
+def unblocked_routes(bucket: Bucket, *, has_links: bool) -> list[PublicRoute]:
+    """Return the routes that would be open without the public access block."""
+    documents = bucket.documents.set(PUBLIC_ACCESS_BLOCK, None, 0)
+    return public_routes(replace(bucket, documents=documents), has_links=has_links)
 
 
 def with_public_read(text: str | None, bucket_name: str) -> str | None:

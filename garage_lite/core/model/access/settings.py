@@ -15,6 +15,7 @@ from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.wildcard import Patterns, is_simple
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import EVERYTHING, PUBLIC_READ, PolicyDocument
 
 PUBLIC_ACCESS_BLOCK: Final = "public_access_block"
@@ -23,6 +24,9 @@ OWNERSHIP: Final = "ownership"
 """Name of the bucket document that holds an `Ownership`."""
 ACL_ATTRIBUTE: Final = "acl"
 """Name of the version attribute that holds `PRIVATE` or `PUBLIC_READ`."""
+ACL_GENERATION: Final = "acl_generation"
+"""Name of a bucket document that changes whenever ACLs are switched on again, and of the version
+attribute that holds its value from the time when the ACL was set. Both start out absent."""
 PRIVATE: Final = "private"
 AUTHENTICATED_READ: Final = "authenticated-read"
 """The canned ACL that lets every access key list a bucket."""
@@ -78,9 +82,26 @@ def is_listed_by_acl(bucket: Bucket, *, signed: bool = True) -> bool:
     )
 
 
-def with_acl(attributes: LwwMap[Any], acl: str | None) -> LwwMap[Any]:
+def with_acl(attributes: LwwMap[Any], bucket: Bucket, acl: str | None) -> LwwMap[Any]:
     """Add an ACL to the attributes of a new version. Any later update wins over it."""
-    return attributes if acl is None else LwwMap({**attributes.entries, ACL_ATTRIBUTE: Lww(0, acl)})
+    if acl is None:
+        return attributes
+    entries = {**attributes.entries, ACL_ATTRIBUTE: Lww(0, acl)}
+    if acl == PUBLIC_READ and (generation := bucket.documents.get(ACL_GENERATION)) is not None:
+        entries[ACL_GENERATION] = Lww(0, generation)
+    return LwwMap(entries)
+
+
+def acl_of(bucket: Bucket, version: ObjectVersion) -> str | None:
+    """Return a version's ACL. `public-read` lapses when ACLs are switched off and on again."""
+    acl: str | None = version.attributes.get(ACL_ATTRIBUTE)
+    is_current = version.attributes.get(ACL_GENERATION) == bucket.documents.get(ACL_GENERATION)
+    return acl if is_current or acl != PUBLIC_READ else None
+
+
+def is_public_object(bucket: Bucket, version: ObjectVersion) -> bool:
+    """Return whether the version's ACL lets everyone read it."""
+    return has_public_objects(bucket) and acl_of(bucket, version) == PUBLIC_READ
 
 
 class _PolicyCache:

@@ -9,12 +9,14 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
-from garage_lite.core.model.access.exposure import public_routes
+from garage_lite.core.model.access.exposure import PublicRoute, public_routes, unblocked_routes
 from garage_lite.core.model.access.settings import access_documents, policy_of, public_access
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.store.buckets import LocalAlias, Setting
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
+from garage_lite.core.store.share_links import bucket_links
+from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.access_keys import (
     INFO_LIST_MAX,
     LIST_MAX,
@@ -213,6 +215,26 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     return found if any(found.values()) or (policy and policy.is_public) else None
 
 
+def _routes_json(context: StoreContext, bucket: Bucket) -> dict[str, Any]:
+    """Return the open routes, those that the public access block suspends, and the share links."""
+    links = bucket_links(context.catalog, bucket.id, context.now_ms())
+    routes = public_routes(bucket, has_links=bool(links))
+    if (
+        links
+        and PublicRoute.SHARE_LINKS not in routes
+        and isinstance(context, AdminContext)
+        and not context.features.supports(Feature.BLOCKED_SHARE_LINKS)
+    ):
+        routes.append(PublicRoute.SHARE_LINKS)  # An older node ignores the block for links.
+    unblocked = unblocked_routes(bucket, has_links=bool(links))
+    shown = {
+        "publicRoutes": [route.value for route in routes],
+        "blockedRoutes": [route.value for route in unblocked if route not in routes],
+        "shareLinks": links and {"count": len(links), "until": format_date(links[-1].expires_ms)},
+    }
+    return {name: value for name, value in shown.items() if value}
+
+
 def _website_urls(context: StoreContext, bucket: Bucket) -> list[str]:
     if not isinstance(context, AdminContext):
         return []
@@ -245,8 +267,7 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
-    if routes := public_routes(bucket):
-        shown["publicRoutes"] = [route.value for route in routes]
+    shown |= _routes_json(context, bucket)
     shown |= access_documents(bucket)
     shown |= protection_json(context.catalog, bucket)
     return shown | {

@@ -18,16 +18,15 @@ from garage_lite.core.model.access.actions import (
 )
 from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.access.settings import (
-    ACL_ATTRIBUTE,
     has_object_acls,
     has_public_objects,
     is_listed_by_acl,
+    is_public_object,
     names_key,
     permits,
     policy_of,
 )
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.web.s3.auth.actions import ACTIONS, RULES, SOURCE_RULES, Need, Rule, versioned
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -104,8 +103,7 @@ def _is_allowed(facts: RequestFacts, action: str) -> bool:
     granted = is_granted(bucket, key_id, action)
     if not granted and action == GET_OBJECT and has_public_objects(bucket):
         if facts.is_loaded:
-            version = facts.version
-            granted = version is not None and version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
+            granted = facts.version is not None and is_public_object(bucket, facts.version)
         else:
             granted = facts.needs_version = True
     return permits(bucket, action, key_id, facts.key.decode() or None, facts.get, granted=granted)

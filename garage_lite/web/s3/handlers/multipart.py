@@ -71,6 +71,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Htt
             attributes=with_initial_lock(
                 with_acl(
                     with_writer(initial_attributes(tags), request.writer),
+                    request.bucket,
                     request.acl,
                 ),
                 requested_lock(context, request, request.headers),

@@ -188,7 +188,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
             guard=write_condition(headers.get),
             writer=request.writer,
             attributes=with_initial_lock(
-                with_acl(initial_attributes(tags), request.acl),
+                with_acl(initial_attributes(tags), request.bucket, request.acl),
                 requested_lock(context, request, headers),
             ),
         )

@@ -85,6 +85,7 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
             attributes=with_initial_lock(
                 with_acl(
                     initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
+                    request.bucket,
                     request.acl,
                 ),
                 requested_lock(context, request, request.headers),

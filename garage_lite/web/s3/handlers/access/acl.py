@@ -1,7 +1,8 @@
 """Canned ACLs of buckets and objects. Grants to single users are not supported.
 
 An object's ACL is stored only while the bucket's ownership controls switch ACLs on, so switching
-them on makes no earlier upload public.
+them on makes no earlier upload public. `ACL_GENERATION` does the same when they are switched on
+again.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, KeyIsDeleted
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
+    ACL_GENERATION,
     AUTHENTICATED_READ,
     OWNERSHIP,
     PRIVATE,
@@ -18,8 +20,8 @@ from garage_lite.core.model.access.settings import (
     Ownership,
     blocks,
     has_object_acls,
-    has_public_objects,
     is_listed_by_acl,
+    is_public_object,
 )
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.policy import PUBLIC_READ
@@ -139,7 +141,11 @@ async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse
     version_id = request.query.get("versionId") or None
     try:
         version = await context.objects.head(bucket.id, request.key, version_id)
-        # An ACL from a time when ACLs were on must not return when they are switched on again.
+        generation = bucket.documents.get(ACL_GENERATION)
+        if acl == PUBLIC_READ and version.attributes.get(ACL_GENERATION) != generation:
+            await context.objects.set_attribute(
+                bucket.id, request.key, version_id, ACL_GENERATION, generation
+            )
         if enabled or version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ:
             version = await context.objects.set_attribute(
                 bucket.id, request.key, version_id, ACL_ATTRIBUTE, acl
@@ -154,10 +160,8 @@ async def get_object_acl(context: S3Context, request: S3Request) -> HttpResponse
     version = request.checked_version or await context.objects.head(
         request.bucket.id, request.key, request.query.get("versionId") or None
     )
-    is_public = version.attributes.get(ACL_ATTRIBUTE) == PUBLIC_READ
-    return _acl(
-        context, request, PUBLIC_READ if is_public and has_public_objects(request.bucket) else None
-    )
+    is_public = is_public_object(request.bucket, version)
+    return _acl(context, request, PUBLIC_READ if is_public else None)
 
 
 async def get_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:

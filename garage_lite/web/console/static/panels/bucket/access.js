@@ -32,7 +32,7 @@ export function Tab({ bucket, reload }) {
       ? html`<${Matrix} all=${all} bucket=${bucket} reload=${reload} />`
       : html`<div class="card empty"><h2>${t("keys.none")}</h2><p>${t("keys.what")}</p></div>`}<//>
     ${keys.data && html`<${Presets} bucket=${bucket} keys=${keys.data} reload=${renew} />`}
-    <${ShareLinks} bucket=${bucket} />
+    <${ShareLinks} bucket=${bucket} reload=${reload} />
     <${Policy} bucket=${bucket} reload=${reload} />
     <${PublicAccess} bucket=${bucket} reload=${reload} />
     ${made && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}`;

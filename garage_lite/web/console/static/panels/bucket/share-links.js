@@ -7,12 +7,13 @@ import { toast, withToast } from "../../parts/toasts.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-export function ShareLinks({ bucket }) {
-  const result = useQuery(() => request("/api/links", { query: { bucket: bucket?.id } }), [bucket?.id]);
+export function ShareLinks({ bucket, reload }) {
+  const result = useQuery(() => request("/api/links", { query: { bucket: bucket?.id } }), [bucket?.id, bucket?.shareLinks?.count]);
   const [revoking, setRevoking] = useState(null);
   const revoke = async () => {
     await request(`/api/links/${revoking.id}`, { method: "DELETE" }).finally(result.reload);
     toast(t("links.revoked"));
+    await reload?.();
   };
   return html`<section class="card stack"><div><h2>${t("links.title")}</h2><p class="hint">${t("links.hint")}</p></div>
     <${QueryResult} result=${result}>${(links) => links.length === 0 ? html`<p class="soft">${t("links.none")}</p>`

@@ -24,7 +24,7 @@ export function Visibility({ bucket, reload }) {
     await change("SetBucketPublic", { bucketId: bucket.id, enabled: wanted === "public" });
     await reload();
   };
-  const closing = [...new Set(routes.map((route) => (route === "network" ? "policy" : route)))];
+  const closing = [...new Set([...routes, ...(bucket.blockedRoutes ?? [])].map((route) => (route === "network" ? "policy" : route)))];
   return html`
     <section class="card stack"><h2>${t("exposure.title")}</h2>
       ${routes.length ? html`<ul class="names">${routes.map((route) => html`<li key=${route}>${describe(route, bucket)}</li>`)}</ul>`
@@ -32,7 +32,7 @@ export function Visibility({ bucket, reload }) {
       ${isBlocked && html`<${Notice}>${t("exposure.blocked")}<//>`}
       <div class="actions">
         ${!isReadable && html`<button key="public" class="button" disabled=${isBlocked} onClick=${() => setWanted("public")}>${t("exposure.make_public")}</button>`}
-        ${routes.length > 0 && html`<button key="private" class="button" onClick=${() => setWanted("private")}>${t("exposure.make_private")}</button>`}</div>
+        ${closing.length > 0 && html`<button key="private" class="button" onClick=${() => setWanted("private")}>${t("exposure.make_private")}</button>`}</div>
       ${wanted && html`<${FormDialog} title=${t(`exposure.sure_${wanted}`)} action=${t(`exposure.make_${wanted}`)} danger=${wanted === "public"}
           close=${() => setWanted(null)} submit=${submit}>
         ${wanted === "public" ? html`<p>${t("exposure.opening")}</p>` : html`
