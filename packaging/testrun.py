@@ -60,7 +60,14 @@ REQUIREMENTS: Final = {
             "rclone": "rclone",
         }
     ),
-    "power-cuts": Requirements({"mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}),
+    "power-cuts": Requirements(
+        {
+            "mkfs.btrfs": "btrfs-progs",
+            "mkfs.xfs": "xfsprogs",
+            "mkfs.exfat": "exfatprogs",
+            "mount.exfat-fuse": "exfat-fuse",
+        }
+    ),
     "browser": Requirements({**_BROWSER, "lego": "lego", "pebble": "pebble"}, node_modules=True),
     "applications": Requirements(
         {

@@ -131,7 +131,8 @@ class Files(Protocol):
     def link(self, source: str, target: str) -> None: ...
 
     def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
-        """Drop clean pages from the page cache, by default all of a file's. This is only a hint."""
+        """Drop clean pages from the page cache, by default all of a file's, and start the
+        writeback of dirty ones. This is only a hint."""
         ...
 
     def remove(self, path: str) -> None: ...
@@ -149,6 +150,17 @@ class Files(Protocol):
     def total_bytes(self, path: str) -> int: ...
 
     def volume(self, path: str) -> VolumeState: ...
+
+    def keeps_partial_extents(self, path: str) -> bool:
+        """Return whether the file system frees an extent only once none of it is in use (btrfs).
+
+        A hole then lowers `allocated_bytes`, but may free nothing.
+        """
+        ...
+
+    def sync_file_system(self, path: str) -> None:
+        """Sync a whole file system. Only then does btrfs count the space that was just freed."""
+        ...
 
     def device(self, path: str) -> int:
         """Return a device number, which is the same for all paths of one file system."""

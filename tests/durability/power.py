@@ -83,14 +83,18 @@ def own_mounts() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def disk(file: Path, directory: Path, mib: int) -> Iterator[Disk]:
-    """Create and mount a disk of `mib` MiB. Skip the test if mounting is not permitted."""
+def disk(file: Path, directory: Path, mib: int, kind: str = "ext4") -> Iterator[Disk]:
+    """Create and mount a disk of `mib` MiB. Skip the test if mounting is not permitted.
+
+    Only ext4 can lose power.
+    """
     if os.geteuid() != 0:
         pytest.skip("a disk can be mounted by root alone")
     directory.mkdir()
     with file.open("wb") as content:
         content.truncate(mib << 20)
-    subprocess.run(["mkfs.ext4", "-q", "-b4096", "-m0", str(file)], check=True)
+    options = ["-b4096", "-m0"] if kind == "ext4" else []
+    subprocess.run([f"mkfs.{kind}", "-q", *options, str(file)], check=True, capture_output=True)
     made = Disk(file, directory)
     with own_mounts():
         if not made.mount():

@@ -37,9 +37,11 @@ def free_bytes(directory: Path) -> int:
 
 def fill_up(path: Path) -> None:
     """Append to a file until the disk is completely full."""
-    with path.open("ab", buffering=0) as file, contextlib.suppress(OSError):
-        while file.write(bytes(PAGE)):
-            pass
+    with path.open("ab", buffering=0) as file:
+        for piece in (bytes(256 * PAGE), bytes(PAGE)):
+            with contextlib.suppress(OSError):
+                while file.write(piece):
+                    pass
 
 
 @contextlib.contextmanager

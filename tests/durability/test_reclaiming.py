@@ -12,7 +12,9 @@ from functools import partial
 import pytest
 
 from garage_lite.core.block.space import is_low
+from garage_lite.core.disk.pack.workspace import RESERVE_MIB
 from tests import process
+from tests.clients.conftest import need
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
 from tests.durability.test_full_power_cut import BUCKET, MIB, Work, check, delete, put
@@ -94,6 +96,59 @@ def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
         kept.append("again")
         until(lambda: is_compact(node, len(kept) * size), node)
         check_all(node, key, kept, size, gone[:50])
+
+
+@contextlib.contextmanager
+def node_with_disk(kind, tmp_path, *, with_metadata):
+    """Provide a stopped node with its blocks on a disk of the least size that XFS accepts."""
+    need(f"mkfs.{kind}")
+    root = tmp_path / "node"
+    if not with_metadata:
+        root.mkdir()
+    with disk(tmp_path / "disk.img", root if with_metadata else root / "data", 300, kind):
+        node = NodeProcess(root)
+        node.log = tmp_path / "log"
+        try:
+            yield node
+        finally:
+            node.kill()
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("kind", "size", "every", "with_metadata"),
+    [
+        ("xfs", 200_000, 2, True),
+        ("btrfs", 200_000, 2, True),
+        ("btrfs", 5_500_000, 2, False),
+        ("btrfs", SMALL_BYTES, 2, False),
+        ("btrfs", 20_000, 10, False),
+    ],
+)
+def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, every, with_metadata):
+    """The file system's own count decides. On btrfs, `du` falls even if a hole frees nothing."""
+    with node_with_disk(kind, tmp_path, with_metadata=with_metadata) as node:
+        data, key = node.directory / "data", begun(node, BUCKET)
+        count = min(48 * MIB // size, 1600) + 2
+        stored = sorted(Work(node, key, itertools.islice(names("old"), count), put(size)).wait())
+        assert len(stored) == count
+        until(lambda: kind != "btrfs" or (data / "packs" / "reserve").exists(), node)
+        fill_up(data / "ballast")
+        assert not Work(node, key, ["refused"], put(size)).wait()
+        before = free_bytes(data)
+
+        gone = stored[::every]
+        assert len(Work(node, key, gone, delete).wait()) == len(gone)
+
+        def freed_bytes():
+            reserve = data / "packs" / "reserve"
+            lent = RESERVE_MIB * MIB * (kind == "btrfs" and not reserve.exists())
+            return free_bytes(data) - before - lent
+
+        until(lambda: freed_bytes() >= 0.7 * size * len(gone), node, PROMISED_SECONDS)
+        with contextlib.closing(connect(node, key)) as client:
+            until(lambda: put(size)(client, "again"), node, PROMISED_SECONDS)
+        check_all(node, key, sorted({*stored, "again"} - {*gone})[::5], size, gone[:20])
 
 
 def has_moved_records(pack, size):

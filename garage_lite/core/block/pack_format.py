@@ -19,8 +19,8 @@ A header is valid only in the pack and at the offset that it names. A reader tha
 header therefore searches for the next magic, and is not misled by a block that contains a pack.
 
 Zeros may lie between records. Each sync is padded to a 4 KiB page, so that no synced page is
-written again, and a hole is punched where a record was deleted. Records are never changed, and an
-offset is never used twice: every run of a node starts new packs.
+written again, and so is each extent on btrfs. A hole is punched where a record was deleted. Records
+are never changed, and an offset is never used twice: every run of a node starts new packs.
 """
 
 from __future__ import annotations
@@ -39,6 +39,8 @@ ID_BYTES: Final = 8
 PACK_BYTES: Final = 256 * MIB
 """A pack takes no more records once it has this size."""
 PACK_RECORDS_MAX: Final = 65_536
+SMALL_PACKS_MIN: Final = 4
+"""The small packs of a data directory are merged once there are this many."""
 MAGIC: Final = b"\x89GLPACK\n"
 VERSION: Final = 1
 STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * KIB
@@ -125,3 +127,14 @@ def is_wasteful(allocated: int, live: int) -> bool:
 def is_sparse(size: int, live: int) -> bool:
     """Return whether a pack is mostly holes, which many tools fill when they copy it."""
     return size - live > max(3 * live, _WASTE_BYTES_MIN)
+
+
+def has_spare_pages(allocated: int, used: int) -> bool:
+    """Return whether a pack is worth compacting on a full disk, if its live records touch `used`
+    bytes of whole pages. A pack without deleted records never is."""
+    return allocated - used > max(used // 32, _WASTE_BYTES_MIN)
+
+
+def is_small(size: int, records: int, pack_bytes: int) -> bool:
+    """Return whether a sealed pack should be merged. One that was sealed as full never is."""
+    return size < pack_bytes // 8 and records < PACK_RECORDS_MAX // 8

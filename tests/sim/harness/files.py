@@ -123,6 +123,8 @@ class SimFiles:
         self.journal: list[Operation] = []
         self.calls = 0
         self.has_holes = True
+        self.is_btrfs = False
+        """Only what the node is told. Holes still free their space."""
         self._base = self.disk.copy()
         self._fault: Fault | None = None
         self._spoilt: list[tuple[int, int]] = []
@@ -329,6 +331,13 @@ class SimFiles:
 
     def volume(self, path: str) -> VolumeState:
         return VolumeState()
+
+    def keeps_partial_extents(self, path: str) -> bool:
+        return self.is_btrfs
+
+    def sync_file_system(self, path: str) -> None:
+        """Nothing may rely on this for durability, so it makes nothing durable."""
+        self.call("sync_file_system", path)
 
     def device(self, path: str) -> int:
         return 0

@@ -78,6 +78,7 @@ class BlockDirectory:
         self.read_only = directory.read_only
         self.capacity = directory.capacity
         self.reserve_bytes = reserve
+        self.keeps_partial_extents = files.keeps_partial_extents(directory.path)
         self.failed: str | None = None
         """Reason why the directory accepts no more blocks until the node restarts, or None."""
         self.write_error: str | None = None

@@ -442,6 +442,11 @@ class BlockFiles:
         """Bytes read from files since startup, counted as stored."""
         return self._io.read_bytes
 
+    @property
+    def is_indexing(self) -> bool:
+        """Whether `has` may deny a block that is on disk, because it has not been found yet."""
+        return False
+
     def has(self, block: BlockHash) -> bool:
         """Return whether a file of this block exists and no read of it has failed.
 

@@ -27,6 +27,7 @@ _DIRECT: Final[int] = getattr(os, "O_DIRECT", 0)
 _WOULD_BLOCK: Final = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 _PUNCH_HOLE: Final = 0x02 | 0x01
 """FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE"""
+_BTRFS_MAGIC: Final = 0x9123683E
 
 _FLAGS: Final = {
     OpenMode.READ: os.O_RDONLY,
@@ -36,10 +37,21 @@ _FLAGS: Final = {
 
 
 @cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _check(result: int) -> None:
+    """Raise the error of a call into the C library, if it failed."""
+    if result:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+
+
+@cache
 def _fallocate() -> Callable[[int, int, int, int], int]:
     """Return the C library's fallocate with 64-bit offsets. Python offers it only without flags."""
-    library = ctypes.CDLL(None, use_errno=True)
-    function = getattr(library, "fallocate64", None) or library.fallocate
+    function = getattr(_libc(), "fallocate64", None) or _libc().fallocate
     function.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
     return function
 
@@ -101,9 +113,7 @@ class LocalFile:
         os.ftruncate(self._descriptor, size)
 
     def punch_hole(self, offset: int, length: int) -> None:
-        if _fallocate()(self._descriptor, _PUNCH_HOLE, offset, length):
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number))
+        _check(_fallocate()(self._descriptor, _PUNCH_HOLE, offset, length))
 
     def map(self, offset: int, length: int) -> memoryview:
         end = min(offset + length, self.size())
@@ -240,6 +250,19 @@ class LocalFiles:
     def volume(self, path: str) -> VolumeState:
         figures = os.statvfs(path)
         return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files)
+
+    def keeps_partial_extents(self, path: str) -> bool:
+        figures = (ctypes.c_ulong * 64)()  # larger than struct statfs, which begins with the type
+        statfs = getattr(_libc(), "statfs64", None) or _libc().statfs
+        _check(statfs(os.fsencode(path), figures))
+        return bool(figures[0] == _BTRFS_MAGIC)
+
+    def sync_file_system(self, path: str) -> None:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            _check(_libc().syncfs(descriptor))
+        finally:
+            os.close(descriptor)
 
     def device(self, path: str) -> int:
         return os.stat(path).st_dev

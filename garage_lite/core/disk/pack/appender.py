@@ -5,6 +5,10 @@ previous job, and then syncs once for all of them.
 
 A failed sync is never retried, because the kernel may have dropped the pages. Every record that was
 not synced before fails, and the next record starts a new pack.
+
+btrfs makes one extent of all that is written back together, and frees it only as a whole. There,
+writeback is started after each large record or run of small ones. Deleting a large record then
+frees its space, and compaction frees space after each of its steps.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirect
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import MIB
+from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy, File, OpenMode
 
 log = logging.getLogger(__name__)
@@ -45,6 +49,8 @@ log = logging.getLogger(__name__)
 CACHED_BYTES_MAX: Final = 32 * MIB
 """How much of large uploads is left in the page cache, since they are often read back at once. More
 would evict metadata from the memory of a small board."""
+EXTENT_BYTES: Final = 64 * KIB
+"""On btrfs, a record of this size gets its own extent, and smaller ones share about this much."""
 _LARGE_BYTES: Final = MIB // 2
 _ZEROS: Final = memoryview(bytes(PAGE_BYTES))
 
@@ -57,6 +63,8 @@ class OpenPack:
     directory: BlockDirectory
     size: int = 0
     synced: int = 0
+    extent_start: int = 0
+    """The offset up to which writeback has been started."""
     records: int = 0
     file: File | None = None
     """Open only while there are unsynced records."""
@@ -103,12 +111,12 @@ class PackAppender:
         self, io: PackIo, entropy: Entropy, pool: Executor, *, fsync: bool, pack_bytes: int
     ) -> None:
         self.open_packs: dict[bytes, OpenPack] = {}
+        self.pack_bytes = pack_bytes
         self._io = io
         self._files = io.files
         self._entropy = entropy
         self._pool = pool
         self._fsync = fsync
-        self._pack_bytes = pack_bytes
         self._active: dict[bytes, OpenPack] = {}
         """The pack that takes new records, by directory id."""
         self._unsynced: list[OpenPack] = []
@@ -169,6 +177,8 @@ class PackAppender:
         """Write a record without syncing it. The caller must `resolve` it. Raises OSError."""
         try:
             pack = self._open(directory)
+            if directory.keeps_partial_extents:
+                self._end_extent(pack, stored.size)
             location = Location(pack.id, pack.size, stored.size, stored.compressed)
             record = Record(block, location)
             self._write(pack, [encode_header(record), *stored.buffers])
@@ -178,7 +188,7 @@ class PackAppender:
         with pack.lock:
             pack.unresolved[location.offset] = None
         pack.size, pack.records = location.end, pack.records + 1
-        if pack.size >= self._pack_bytes or pack.records >= PACK_RECORDS_MAX:
+        if pack.size >= self.pack_bytes or pack.records >= PACK_RECORDS_MAX:
             self.retire(pack)
         return Appended(record, pack)
 
@@ -234,15 +244,27 @@ class PackAppender:
                     self._fail(pack, error)
                 raise
 
+    def _pad(self, pack: OpenPack) -> None:
+        if padding := -pack.size % PAGE_BYTES:
+            self._write(pack, [_ZEROS[:padding]])
+            pack.size += padding
+
+    def _end_extent(self, pack: OpenPack, next_bytes: int) -> None:
+        """Start the writeback of the last records, unless the next one may share their extent."""
+        start = pack.extent_start
+        if pack.size > start and max(pack.size - start, next_bytes) >= EXTENT_BYTES:
+            self._pad(pack)
+            self._files.uncache(pack_path(pack.directory.path, pack.id), start, pack.size - start)
+            pack.extent_start = pack.size
+
     def _sync(self, pack: OpenPack, durable: bool) -> None:
         if pack.file is None:
             return
         try:
-            if padding := -pack.size % PAGE_BYTES:
-                self._write(pack, [_ZEROS[:padding]])
-                pack.size += padding
+            self._pad(pack)
             if durable:
                 pack.file.sync()
+                pack.extent_start = pack.size
                 self._sync_name(pack)
             file, pack.file = pack.file, None
             file.close()

@@ -15,13 +15,14 @@ from garage_lite.core.block.format import LEAVES_PER_FOLDER, BlockName
 from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
+    Location,
     Record,
     encode_header,
     pack_path,
     parse_pack_name,
     whole_pages,
 )
-from garage_lite.core.block.space import allocated_bytes
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
@@ -90,6 +91,12 @@ class PackIo:
         except FileNotFoundError:
             return 0
 
+    def occupied(self, pack: bytes) -> int:
+        """Like `allocated`, but count the holes if they may have freed nothing."""
+        if self.directory_of(pack).keeps_partial_extents:
+            return allocated_bytes(self.size(pack) or 0)
+        return self.allocated(pack)
+
     def all_packs(self) -> set[bytes]:
         return {pack for each in self.directories for pack in list_packs(self.files, each.path)}
 
@@ -123,6 +130,16 @@ class PackIo:
         except OSError as error:
             if error.errno not in _NO_HOLES:
                 raise
+
+    def punch_record(self, at: Location) -> None:
+        """Free the pages of a deleted record, on btrfs also the padding that ends its extent."""
+        end = at.end
+        if self.directory_of(at.pack).keeps_partial_extents:
+            path, padding = self.path_of(at.pack), -end % PAGE_BYTES
+            # If the page cannot be read, it stays until compaction.
+            with suppress(OSError), closing(self.files.open(path, OpenMode.READ)) as file:
+                end += padding * (file.read_at(end, padding) == bytes(padding))
+        self.punch(at.pack, [(at.offset, end)])
 
     def truncate(self, pack: bytes, size: int) -> None:
         """Cut off what a pack has beyond `size`."""

@@ -1,32 +1,50 @@
-"""Reclaims the space of deleted records.
+"""Reclaims the space of deleted records, and merges small packs.
 
 Deleting a block punches a hole where its record covers whole pages, which is most of a large one.
 Compaction handles the rest, one pack at a time:
 
-1. If the pack takes more than 1.2 times its live records, the gaps between them are punched.
-2. If it still does, or is mostly holes, its records are appended to the open pack, last one first,
-   and it is cut shorter after each step. This needs free space for only one step, which the holes
-   or the directory's reserve provide on a full disk.
+1. If the pack takes more than 1.2 times its live records, the gaps between them are punched. On a
+   full disk, 3 % of unused pages are enough. On btrfs, holes count as taken.
+2. If it still does, or is mostly holes, or is to be merged, its records are appended to the open
+   pack, last one first, and it is cut shorter after each step. This needs free space for only one
+   step (see `workspace.py`).
 3. A pack without live records is removed.
 
 A record is moved by changing its location in the index after the copy is synced, unless the block
-was deleted or replaced meanwhile.
+was deleted or replaced meanwhile. A record that the disk cannot read is reported for repair, and
+ends step 2. Replacing or deleting its block requests the next compaction.
+
+The index may have lost rows without any sign of damage, so it never decides alone that a record is
+garbage. The headers in each gap are read first, and a block that is still needed is moved.
 """
 
 from __future__ import annotations
 
-from collections import deque
+import logging
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import closing
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
+import zstandard
+
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pack_format import Record, is_sparse, is_wasteful
+from garage_lite.core.block.pack_format import (
+    HEADER_BYTES,
+    SMALL_PACKS_MIN,
+    Record,
+    has_spare_pages,
+    is_small,
+    is_sparse,
+    is_wasteful,
+)
 from garage_lite.core.block.pack_index import garbage_row, location_row, record_row, state_row
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
-from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
+from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.jobs import wait_for_job
+from garage_lite.core.disk.block.jobs import storage_error, wait_for_job
 from garage_lite.core.disk.pack.appender import OpenPack
 from garage_lite.core.disk.pack.index import (
     ROWS_MAX,
@@ -36,21 +54,49 @@ from garage_lite.core.disk.pack.index import (
     set_state,
 )
 from garage_lite.core.disk.pack.rescan import PackRescan
+from garage_lite.core.disk.pack.scan import Finding, scan_pack, verify_record
+from garage_lite.core.disk.pack.workspace import Workspace
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import NodeError, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
+from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Change, Removal
+
+log = logging.getLogger(__name__)
 
 STEP_BYTES: Final = 2 * MIB
 """How much is moved at a time, apart from one record that may be larger."""
+SEARCH_STEP_BYTES: Final = 16 * MIB
+_SURVEY_STEP_PACKS: Final = 64
 
 
 class _Read(NamedTuple):
     record: Record
-    stored: StoredBlock | None
-    """None if the pack ends before the record."""
-    is_good: bool
+    stored: StoredBlock | None = None
+    """None after an error, or if the pack ends before the record."""
+    is_good: bool = False
+    error: NodeError | None = None
+
+
+@dataclass(slots=True)
+class _Live:
+    """The totals of a pack's live records."""
+
+    count: int = 0
+    size: int = 0
+    page_bytes: int = 0
+    """The size of the pages that they touch."""
+    _page_end: int = 0
+
+    def add(self, records: Sequence[Record]) -> None:
+        """Count the next records in the order of their offsets."""
+        self.count += len(records)
+        for _, at in records:
+            start = max(self._page_end, at.offset - at.offset % PAGE_BYTES)
+            self._page_end = allocated_bytes(at.end)
+            self.page_bytes += self._page_end - start
+            self.size += at.end - at.offset
 
 
 async def move_records(
@@ -86,18 +132,29 @@ class PackCompaction:
         packs: Packs,
         rescan: PackRescan,
         quarantine: Callable[[BlockCopy], Awaitable[bool]],
+        note_unreadable: Callable[[BlockHash, NodeError], Awaitable[None]],
     ) -> None:
         self.is_held: Callable[[], bool] = lambda: False
         """Returns whether another program may be copying the data directories. It could miss a
         block that moves, so no space is freed meanwhile."""
+        self.is_in_doubt: Callable[[], bool] = lambda: False
+        """Returns whether the metadata may have lost rows. No record is dropped meanwhile."""
+        self.is_needed: Callable[[BlockHash], bool] = lambda _: False
+        """Returns whether this node should have a block, and has no copy of it."""
         self.on_lost: Callable[[BlockHash], list[Change]] = lambda _: []
         """Returns the rows to write when the record of a block turns out to be missing."""
+        self.is_full = False
+        """Whether writes are being refused, so that even a little space is worth a rewrite."""
+        self.small: dict[bytes, BlockDirectory] = {}
+        """The small sealed packs that `compact` has seen."""
         self.moved_bytes = 0
         self._packs = packs
         self._index = packs.index
         self._io = packs.io
         self._rescan = rescan
         self._quarantine = quarantine
+        self._note_unreadable = note_unreadable
+        self._workspaces = {each: Workspace(packs.io.files, each) for each in packs.io.directories}
         self._postponed: set[bytes] = set()
         """Wasteful packs in directories that can't be changed. They wait for the next start."""
 
@@ -132,22 +189,57 @@ class PackCompaction:
         found = self._packs.appender.open_packs.get(pack)
         return [] if found is None or found.is_retired else [set_state(pack, found.state())]
 
+    # --- all packs
+
+    async def survey(self) -> AsyncIterator[list[bytes]]:
+        """Yield the packs that may need compaction without a request, in lists that may be empty.
+
+        These are the small ones, those whose holes may have freed nothing, and all on a full disk.
+        """
+
+        def select(packs: Sequence[bytes]) -> list[bytes]:
+            return [
+                pack
+                for pack in packs
+                if self.is_full
+                or is_small(self._io.size(pack) or 0, 0, self._packs.appender.pack_bytes)
+                or is_wasteful(self._io.occupied(pack), self._io.allocated(pack))
+            ]
+
+        found = await self._packs.run(self._io.all_packs)
+        packs = sorted(found if self.is_full else found - self._packs.appender.open_packs.keys())
+        for at in range(0, len(packs), _SURVEY_STEP_PACKS):
+            yield await self._packs.run(partial(select, packs[at : at + _SURVEY_STEP_PACKS]))
+
+    def to_merge(self) -> list[bytes]:
+        """Return the small packs of the directories that have too many of them."""
+        counts = Counter(self.small.values())
+        return [pack for pack, place in self.small.items() if counts[place] >= SMALL_PACKS_MIN]
+
+    async def restore_workspaces(self) -> None:
+        for workspace in self._workspaces.values():
+            if workspace.lacks_reserve:
+                await self._packs.run(workspace.restore)
+
     # --- one pack
 
-    async def compact(self, pack: bytes, request: bytes) -> AsyncIterator[None]:
-        """Compact a pack if that is worthwhile, yielding after each short step.
+    async def compact(
+        self, pack: bytes, request: bytes | None = None, *, merge: bool = False
+    ) -> AsyncIterator[None]:
+        """Compact a pack if that is worthwhile or `merge` is set, yielding after each short step.
 
         `request` is the value of its PACK_GARBAGE row, which is removed if it has not changed.
         """
         if self._rescan.protects(pack) or pack in self._postponed:
             return
         open_pack = self._packs.appender.open_packs.get(pack)
-        live = 0
+        live = _Live()
         for records in self._index.records(pack):
-            live += sum(at.end - at.offset for _, at in records)
+            live.add(records)
             yield
-        size, allocated, directory = await self._packs.run(partial(self._measure, pack))
-        is_due = is_wasteful(allocated, live) or is_sparse(size or 0, live)
+        size, occupied, directory = await self._packs.run(partial(self._measure, pack))
+        is_due = merge or self._is_due(size or 0, occupied, live)
+        self.small.pop(pack, None)
         if open_pack is not None:
             if is_due or size is None:
                 await self.retire([open_pack])
@@ -160,29 +252,40 @@ class PackCompaction:
             self._postponed.add(pack)
             return
         elif is_due:
-            async for _ in self._reclaim(pack, live, directory):
+            async for _ in self._reclaim(pack, size, live, directory, merge):
                 yield
             if self._must_stop(pack):
                 return
+        elif directory.writable and is_small(size, live.count, self._packs.appender.pack_bytes):
+            self.small[pack] = directory
+        if request is None and not is_due:
+            return
         if open_pack is None:
             # Otherwise a power cut could undo the holes, and leave no request to punch them again.
             await self._packs.run(partial(self._io.sync, pack))
-        row = garbage_row(pack)
-        await self._index.update(
-            lambda: [Removal(row)] if self._index.latest(row) == request else []
-        )
+        await self._packs.run(self._workspaces[directory].publish)
+        if request is not None:
+            row = garbage_row(pack)
+            await self._index.update(
+                lambda: [Removal(row)] if self._index.latest(row) == request else []
+            )
 
     def _measure(self, pack: bytes) -> tuple[int | None, int, BlockDirectory]:
         size = self._io.size(pack)
         if size is None:
             self._packs.blocks.check_mounted()
-        return size, self._io.allocated(pack), self._io.directory_of(pack)
+        return size, self._io.occupied(pack), self._io.directory_of(pack)
+
+    def _is_due(self, size: int, occupied: int, live: _Live) -> bool:
+        if self.is_full and has_spare_pages(occupied, live.page_bytes):
+            return True
+        return is_wasteful(occupied, live.size) or is_sparse(size, live.size)
 
     def _must_stop(self, pack: bytes) -> bool:
-        return self.is_held() or self._rescan.protects(pack)
+        return self.is_held() or self.is_in_doubt() or self._rescan.protects(pack)
 
     async def _reclaim(
-        self, pack: bytes, live: int, directory: BlockDirectory
+        self, pack: bytes, size: int, live: _Live, directory: BlockDirectory, merge: bool
     ) -> AsyncIterator[None]:
         # A write that was cancelled may still be about to add a location in this pack.
         await self._index.update(list)
@@ -192,67 +295,162 @@ class PackCompaction:
             for _, at in records:
                 gaps.append((end, at.offset))
                 last, end = at.offset, at.end
+            async for _ in self._move_needed(pack, gaps, directory):
+                yield
             if self._must_stop(pack):
                 return
             await self._packs.run(partial(self._io.punch, pack, gaps))
             yield
+        async for _ in self._move_needed(pack, [(end, size)], directory):
+            yield
         if end and not self._must_stop(pack):
             await self._packs.run(partial(self._io.truncate, pack, allocated_bytes(end)))
-            allocated = await self._packs.run(partial(self._io.allocated, pack))
-            if not (is_wasteful(allocated, live) or is_sparse(end, live)):
+            occupied = await self._packs.run(partial(self._io.occupied, pack))
+            if not (merge or self._is_due(end, occupied, live)):
+                if is_small(end, live.count, self._packs.appender.pack_bytes):
+                    self.small[pack] = directory
                 return
-        limit = last + 1 if end else 0
+        limit: int | None = last + 1 if end else 0
         while limit and not self._must_stop(pack):
             limit = await self._move_tail(pack, limit, directory)
             yield
-        if not self._must_stop(pack):
+        if limit == 0 and not self._must_stop(pack):
             await self._packs.run(partial(self._io.remove, pack))
             await self._index.write([Removal(state_row(pack)), Removal(garbage_row(pack))])
 
-    async def _move_tail(self, pack: bytes, limit: int, directory: BlockDirectory) -> int:
-        """Move the last records that begin before `limit`, and return the next limit."""
-        free = await self._packs.run(partial(self._io.files.free_bytes, directory.path))
+    # --- records that the index does not list
+
+    async def _move_needed(
+        self, pack: bytes, gaps: Sequence[tuple[int, int]], directory: BlockDirectory
+    ) -> AsyncIterator[None]:
+        """Move the records in some gaps that are the only copy of a block that is in use."""
+        left = deque(gap for gap in gaps if gap[1] - gap[0] > HEADER_BYTES)
+        while left and not self._must_stop(pack):
+            for record in await self._packs.run(partial(self._find_records, pack, left)):
+                block, at = record
+                current = self._index.location(block)
+                if current is not None and current[:2] == at[:2]:
+                    is_safe = await self._move([Record(block, current)], directory)
+                elif current is None and self.is_needed(block):
+                    is_safe = await self._adopt(record, directory)
+                else:
+                    continue
+                if not is_safe:
+                    raise StorageFailed(
+                        f"pack {pack.hex()} is kept, because its damaged block {block.hex()} is"
+                        " in use"
+                    )
+            if left:
+                yield
+
+    def _find_records(self, pack: bytes, gaps: deque[tuple[int, int]]) -> list[Record]:
+        """Return the next records in `gaps`, and remove what was searched from them. Blocks."""
+        found: list[Record] = []
+        searched = 0
+        with closing(self._io.files.open(self._io.path_of(pack), OpenMode.READ)) as file:
+            while gaps:
+                offset, end = gaps.popleft()
+                for stretch in scan_pack(file, pack, offset, verify=False):
+                    if stretch.record is not None:
+                        found.append(stretch.record)
+                    else:
+                        searched += stretch.end - offset
+                    offset = stretch.end
+                    if offset >= end:
+                        break
+                    if len(found) >= ROWS_MAX or searched >= SEARCH_STEP_BYTES:
+                        gaps.appendleft((offset, end))
+                        return found
+        return found
+
+    async def _adopt(self, record: Record, directory: BlockDirectory) -> bool:
+        """Store the block of an unindexed record again. Return False if it is damaged."""
+
+        def verify() -> Finding:
+            path = self._io.path_of(record.location.pack)
+            with closing(self._io.files.open(path, OpenMode.READ)) as file:
+                return verify_record(file, record, zstandard.ZstdDecompressor()).finding
+
+        if await self._packs.run(verify) is Finding.NOTHING:
+            return True  # its hole was punched before the block came into use again
+        (read,) = await self._packs.run(partial(self._read, [record]))
+        if read.stored is None or not read.is_good:
+            return False
+        log.warning("Block %s was missing from the index; it is kept.", record.block.hex())
+        with PackWrite(self._packs) as write:
+            await write.copy(directory, [(record.block, read.stored)])
+            await self._index.write(write.rows())
+        return True
+
+    # --- moving
+
+    async def _move_tail(self, pack: bytes, limit: int, directory: BlockDirectory) -> int | None:
+        """Move the last records that begin before `limit`, and return the next limit.
+
+        Return None if one of them has to stay.
+        """
+        free = await self._packs.run(partial(self._workspaces[directory].make_room, STEP_BYTES))
         start = max(limit - max(min(STEP_BYTES, free // 4), PAGE_BYTES), 0)
         tail: deque[Record] = deque(maxlen=ROWS_MAX)
         for records in self._index.records(pack, start, limit):
             tail.extend(records)
         if not tail:
             return start
-        read = await self._packs.run(partial(self._read, tail))
-        await self._drop([each.record for each in read if each.stored is None])
-        for each in read:
-            if each.stored is not None and not each.is_good:
-                await self._quarantine_or_fail(each.record)
-        found = [(record, stored) for record, stored, _ in read if stored is not None]
-        await move_records(self._packs, directory, found)
-        self.moved_bytes += sum(stored.size for _, stored in found)
+        if not await self._move(tail, directory):
+            return None
         limit = tail[0].location.offset
         if not self._must_stop(pack):
-            await self._packs.run(partial(self._io.truncate, pack, limit))
+            # btrfs would need a new page to cut inside one.
+            end = allocated_bytes(limit) if directory.keeps_partial_extents else limit
+            await self._packs.run(partial(self._io.truncate, pack, end))
         return limit
 
-    async def _quarantine_or_fail(self, record: Record) -> None:
-        """Make sure that bytes that were read wrongly do not replace a good record."""
-        await self._quarantine(self._io.copy_of(record))
-        current = self._index.location(record.block)
-        if current is not None and current[:2] == record.location[:2] and not current.quarantined:
-            raise StorageFailed(f"block {record.block.hex()} returns different data on each read")
+    async def _move(self, records: Sequence[Record], directory: BlockDirectory) -> bool:
+        """Move records, even corrupt ones. Return False, having moved none, if the disk cannot
+        read one reliably."""
+        read = await self._packs.run(partial(self._read, records))
+        if not all([await self._may_move(each) for each in read if not each.is_good]):
+            return False
+        await self._drop([each.record for each in read if each.stored is None])
+        found = [(each.record, each.stored) for each in read if each.stored is not None]
+        await move_records(self._packs, directory, found)
+        self.moved_bytes += sum(stored.size for _, stored in found)
+        return True
+
+    async def _may_move(self, read: _Read) -> bool:
+        """Report a bad record for repair. Bytes that were read wrongly must not replace it."""
+        block, at = read.record
+        if read.error is not None:
+            await self._note_unreadable(block, read.error)
+            return False
+        if read.stored is None:
+            return True
+        await self._quarantine(self._io.copy_of(read.record))
+        current = self._index.location(block)
+        if current is not None and current[:2] == at[:2] and not current.quarantined:
+            raise StorageFailed(f"block {block.hex()} returns different data on each read")
+        return True
 
     def _read(self, records: Sequence[Record]) -> list[_Read]:
         """Read records, even corrupt ones. Blocks."""
         blocks, found = self._packs.blocks, []
         for record in records:
             copy = self._io.copy_of(record)
-            stored, is_good = None, False
             try:
                 try:
-                    stored, is_good = blocks.read_stored(copy), True
+                    found.append(_Read(record, blocks.read_stored(copy), is_good=True))
                 except CorruptCopy:
                     content = blocks.read_unverified(copy, sync=False)
-                    stored = StoredBlock(record.location.compressed, [content])
+                    found.append(_Read(record, StoredBlock(record.location.compressed, [content])))
             except FileNotFoundError:
                 blocks.check_mounted()
-            found.append(_Read(record, stored, is_good))
+                found.append(_Read(record))
+            except OSError as error:
+                if error.errno not in DISK_ERRNOS:
+                    raise
+                failure = storage_error(error, f"block {record.block.hex()} can't be read")
+                failure.__cause__ = error.with_traceback(None)
+                found.append(_Read(record, error=failure))
         return found
 
     async def _forget(self, pack: bytes) -> AsyncIterator[None]:

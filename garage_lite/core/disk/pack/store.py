@@ -81,7 +81,9 @@ class PackedBlocks(BlockFiles):
             self, block_io, io, index, self._appender, self._maintain, self._awaits_conversion
         )
         self.rescan = PackRescan(io, index, self._read)
-        self.compaction = PackCompaction(self._packs, self.rescan, self._quarantine)
+        self.compaction = PackCompaction(
+            self._packs, self.rescan, self._quarantine, self._note_unreadable
+        )
         self._has_scanned_all = False
 
     @classmethod
@@ -185,7 +187,7 @@ class PackedBlocks(BlockFiles):
     async def _punch(self, at: Location) -> None:
         """Free the space of a record whose location has been removed durably."""
         if not (self.rescan.protects(at.pack) or self.compaction.is_held()):
-            await self._maintain(partial(self._pack_io.punch, at.pack, [(at.offset, at.end)]))
+            await self._maintain(partial(self._pack_io.punch_record, at))
 
     # --- looking up
 
@@ -217,9 +219,13 @@ class PackedBlocks(BlockFiles):
             self._check_indexed()
         return found
 
+    @property
+    def is_indexing(self) -> bool:
+        return bool(self.rescan.waiting)
+
     def _check_indexed(self) -> None:
         """Raise StorageFailed if a block that was not found may be in a pack after all."""
-        if self.rescan.waiting:
+        if self.is_indexing:
             raise StorageFailed(
                 "this node is still indexing "
                 f"{format_count(len(self.rescan.waiting), 'pack file')}; try again later"

@@ -1,16 +1,17 @@
-"""Maintains the pack files: indexes what the startup left, seals full packs, and compacts."""
+"""Maintains the pack files: indexes what the startup left, seals, compacts and merges."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.resync import resync_rows
+from garage_lite.core.block.space import SHORT_SECONDS
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.errors import DamagedRow, NodeError
+from garage_lite.core.errors import DamagedRow, DiskFull, NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.table.schema import Change, Update
@@ -26,6 +27,16 @@ from garage_lite.core.workers.runtime.runner import (
 POLL_SECONDS: Final = 5.0
 TRANQUILITY: Final = 2
 """Unless space is short, compaction rests twice as long as it works."""
+FULL_US: Final = int(SHORT_SECONDS * 1_000_000)
+"""How long the disk counts as full after a write was refused."""
+RETRY_US_MIN: Final = 10_000_000
+RETRY_US_MAX: Final = 3_600_000_000
+FULL_RETRY_US_MAX: Final = 20_000_000
+
+
+class _Retry(NamedTuple):
+    at_us: int
+    wait_us: int
 
 
 class PackWorker:
@@ -38,8 +49,17 @@ class PackWorker:
         self._blocks = blocks
         self._pace = Tranquilizer()
         self._pass: AsyncIterator[None] | None = None
+        self._is_survey_due = True
+        self._refusals = self._full_until_us = 0
+        self._retries: dict[bytes, _Retry] = {}
+        """The packs whose last compaction failed."""
+        blocks.compaction.is_needed = self._is_needed
         blocks.compaction.is_held = lambda: store.leases.holds_all_blocks
         blocks.compaction.on_lost = self._queue_for_resync
+
+    def _is_needed(self, block: BlockHash) -> bool:
+        state = self._store.local_state(block)
+        return state.owner and state.live > 0 and not state.present
 
     def _queue_for_resync(self, block: BlockHash) -> list[Change]:
         if self._store.entry(block) is not None:
@@ -62,28 +82,75 @@ class PackWorker:
 
     async def _steps(self) -> AsyncIterator[None]:
         """Make one pass. The error of one pack is raised after the others were tried."""
-        blocks = self._blocks
+        blocks, compaction = self._blocks, self._blocks.compaction
         await blocks.rescan_if_damaged()
         async for _ in blocks.rescan.steps():
             yield
-        await blocks.compaction.update_open_packs()
+        await compaction.update_open_packs()
+        self._note_refusals()
         failure: NodeError | None = None
-        pack = b""
-        while blocks.writes_packs and not blocks.compaction.is_held():
-            found = None if blocks.needs_rescan else blocks.index.next_garbage(pack)
-            if found is None:
-                break
-            pack, request = found
+        async for pack, steps in self._compactions():
+            retry = self._retries.get(pack)
+            if retry is not None and self._store.clock.monotonic_us() < retry.at_us:
+                continue
             try:
-                async for _ in blocks.compaction.compact(pack, request):
+                async for _ in steps:
                     yield
             except NodeError as error:
                 blocks.index.is_damaged |= isinstance(error, DamagedRow)
+                self._back_off(pack, error)
                 failure = error
-            await blocks.compaction.update_open_packs()
+            else:
+                self._retries.pop(pack, None)
+            await compaction.update_open_packs()
             await asyncio.sleep(0)  # many packs in a row may be skipped without a step
         if failure is not None:
             raise failure
+        if self._may_compact():
+            await compaction.restore_workspaces()
+
+    def _may_compact(self) -> bool:
+        blocks, compaction = self._blocks, self._blocks.compaction
+        is_paused = compaction.is_held() or compaction.is_in_doubt() or blocks.needs_rescan
+        return blocks.writes_packs and not is_paused
+
+    async def _compactions(self) -> AsyncIterator[tuple[bytes, AsyncIterator[None]]]:
+        """Yield the packs of a pass, each with the steps of its compaction."""
+        compaction, pack, failed = self._blocks.compaction, b"", dict(self._retries)
+        while self._may_compact() and (found := self._blocks.index.next_garbage(pack)):
+            pack = found[0]
+            yield pack, compaction.compact(*found)
+        if self._is_survey_due and self._may_compact():
+            async for packs in compaction.survey():
+                for pack in packs:
+                    if not self._may_compact():
+                        return
+                    yield pack, compaction.compact(pack)
+            self._is_survey_due = not self._may_compact()
+        for pack in failed:
+            if self._may_compact() and self._retries.get(pack) is failed[pack]:
+                yield pack, compaction.compact(pack)
+        for pack in compaction.to_merge():
+            if self._may_compact() and not compaction.is_full:
+                yield pack, compaction.compact(pack, merge=True)
+
+    def _note_refusals(self) -> None:
+        """When writes begin to be refused, look again at the packs that were not worth the work."""
+        compaction, refusals = self._blocks.compaction, self._blocks.space.refusals
+        now_us = self._store.clock.monotonic_us()
+        if refusals != self._refusals:
+            self._refusals, self._full_until_us = refusals, now_us + FULL_US
+            self._is_survey_due |= not compaction.is_full
+        compaction.is_full = now_us < self._full_until_us or (
+            compaction.is_full and self._is_survey_due
+        )
+
+    def _back_off(self, pack: bytes, error: NodeError) -> None:
+        """Try a pack again in the next pass, and after further errors at growing intervals."""
+        last = self._retries.get(pack)
+        most_us = FULL_RETRY_US_MAX if isinstance(error, DiskFull) else RETRY_US_MAX
+        wait_us = 0 if last is None else min(max(2 * last.wait_us, RETRY_US_MIN), most_us)
+        self._retries[pack] = _Retry(self._store.clock.monotonic_us() + wait_us, wait_us)
 
     async def wait(self) -> None:
         await asyncio.sleep(POLL_SECONDS)

@@ -41,11 +41,17 @@ async def restarted(node, *directories, **options):
     return await Node.open(node.disk, *directories, **options)
 
 
+async def delete(node, contents):
+    for content in contents:
+        for reference in node.references(named(content)):
+            await node.forget(named(content), int.from_bytes(reference.data, "big"))
+        await node.store.files.delete(named(content))
+
+
 async def with_garbage():
     """Return a node with a sealed pack that is mostly garbage, and its worker."""
     node = await restarted(await filled())
-    for content in set(CONTENTS) - set(KEPT):
-        await node.store.files.delete(named(content))
+    await delete(node, [content for content in CONTENTS if content not in KEPT])
     return node, PackWorker(node.store, node.store.files)
 
 
@@ -250,11 +256,11 @@ def test_conversion_leaves_bad_files_and_revives_no_deleted_block():
         node.rot(named(rotten), 7)
         node.disk.spoil(*node.position(named(unreadable)))
 
-        async def delete():
+        async def delete_some():
             for content in others[::2]:
                 await node.store.files.delete(named(content))
 
-        await asyncio.gather(finish(worker), delete())
+        await asyncio.gather(finish(worker), delete_some())
         assert sorted(path.endswith(".corrupted") for path in single_files(node)) == [False, True]
         assert node.store.entry(named(rotten)) is not None
         with pytest.raises((BlockCorrupt, StorageFailed)):
