@@ -68,7 +68,7 @@ class BlockStore:
         """Return the status of a block to report to a peer. Raises StorageFailed."""
         async with self.locks.hold(block):
             state = self.local_state(block)
-        if not state.owner:
+        if not state.owner or (self.files.is_indexing and not state.present):
             return BlockStatus.UNKNOWN
         if state.live:
             return BlockStatus.HELD if state.present else BlockStatus.NEEDED

@@ -137,9 +137,12 @@ class ResyncQueue:
         """Concurrently process the first due blocks that no other worker has taken.
 
         Return how many microseconds this kept the network or the disk busy. The result is 0 only if
-        no block is due.
+        no block is due, or while the packs are being indexed: a block that seems to be missing may
+        be in one of them.
         """
         await self._measure()
+        if self.store.files.is_indexing:
+            return 0
         taken = await self._take()
         if not taken:
             self.is_fetching = self.is_fetching and bool(self._busy)
