@@ -86,7 +86,7 @@ def with_acl(attributes: LwwMap[Any], bucket: Bucket, acl: str | None) -> LwwMap
     """Add an ACL to the attributes of a new version. Any later update wins over it."""
     if acl is None:
         return attributes
-    entries = {**attributes.entries, ACL_ATTRIBUTE: Lww(0, acl)}
+    entries: dict[str, Lww[Any]] = {**attributes.entries, ACL_ATTRIBUTE: Lww(0, acl)}
     if acl == PUBLIC_READ and (generation := bucket.documents.get(ACL_GENERATION)) is not None:
         entries[ACL_GENERATION] = Lww(0, generation)
     return LwwMap(entries)

@@ -6,9 +6,9 @@ from typing import Any
 
 from garage_lite.core.model.access.settings import Block, Ownership, has_object_acls
 from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
-from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
@@ -52,7 +52,8 @@ async def set_public(context: AdminContext, fields: AdminFields) -> Any:
         await _access(context).make_public(bucket)
     else:
         await _access(context).make_private(bucket)
-        links = ShareLinks(cluster_settings(context), context.catalog, context.facts.node)
+        settings = SharedSettings(context.storage.tables, context.catalog)
+        links = ShareLinks(settings, context.catalog, context.facts.node)
         await links.revoke_all(bucket.id, context.now_ms())
     return await bucket_json(context, bucket.id)
 
