@@ -3,16 +3,20 @@
 All blocks are read and verified every 25 to 35 days, as in Garage. The random part keeps nodes
 from scrubbing at the same time. The state is one small row, saved every minute so that the scrub
 resumes after a restart. `TRANSITIONS` defines the commands.
+
+A run reads the single files of each directory, and then each pack from its start to its end, so
+that a hard disk does not seek for every block.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final
 
 from garage_lite.core.block.format import LEAVES
+from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.codec import decode, encode
 
 TAG = 1
@@ -22,6 +26,9 @@ INTERVAL_SPREAD_US: Final = 10 * DAY_US
 PAUSE_US: Final = DAY_US
 CHECKPOINT_US: Final = 60_000_000
 RANDOM_BYTES: Final = 4
+_IN_PACKS: Final = bytes(ID_BYTES)
+"""Precedes a pack's id in place of a directory's. It sorts before every directory, so a release
+that does not know it starts the run again."""
 
 
 class ScrubPhase(IntEnum):
@@ -58,9 +65,9 @@ class ScrubState:
     automatically."""
     directory: bytes = b""
     """In RUNNING and PAUSED, the id of the current directory. Directories with smaller ids are
-    done."""
+    done. See also `pack`."""
     leaf: int = 0
-    """The first folder in that directory that is not done."""
+    """The first folder in that directory that is not done, or the offset reached in `pack`."""
     completed_us: int = 0
     """The end of the last complete run, or 0 if there was none."""
     corruptions: int = 0
@@ -74,6 +81,15 @@ class ScrubState:
     def decode(cls, data: bytes) -> ScrubState:
         phase, due_us, directory, leaf, completed_us, corruptions = decode(data, TAG)
         return cls(ScrubPhase(phase), due_us, directory, leaf, completed_us, corruptions)
+
+    @property
+    def pack(self) -> bytes | None:
+        """The current pack, or None while single files are read. Smaller ids are done."""
+        is_pack = len(self.directory) > ID_BYTES and self.directory.startswith(_IN_PACKS)
+        return self.directory[ID_BYTES:] if is_pack else None
+
+    def at(self, pack: bytes, offset: int) -> ScrubState:
+        return replace(self, directory=_IN_PACKS + pack, leaf=offset)
 
     def after(self, command: str, now_us: int, random: bytes) -> ScrubState | None:
         """Return the state after an operator's command, or None if the command is invalid in this
@@ -112,14 +128,23 @@ class ScrubState:
         due_us = next_run_us(now_us, random)
         return replace(self, phase=ScrubPhase.WAITING, due_us=due_us, directory=b"", leaf=0)
 
-    def progress(self, ids: Sequence[bytes]) -> float:
-        """Return the completed fraction of the run, from 0 to 1, given the ids of all
-        directories."""
-        if self.phase is ScrubPhase.WAITING or not ids:
+    def progress(self, ids: Sequence[bytes], packs: Mapping[bytes, int]) -> float:
+        """Return the completed fraction of the run, from 0 to 1.
+
+        `ids` are the directories that may have single files, and `packs` has the size of each pack.
+        Each of the directories counts as much as all packs together.
+        """
+        total = sum(packs.values())
+        parts = len(ids) + bool(total)
+        if self.phase is ScrubPhase.WAITING or not parts:
             return 0.0
-        done = sum(id < self.directory for id in ids)
-        inside = self.leaf / LEAVES if self.directory in ids else 0.0
-        return min((done + inside) / len(ids), 1.0)
+        if self.pack is None:
+            done = sum(id < self.directory for id in ids)
+            inside = self.leaf / LEAVES if self.directory in ids else 0.0
+        else:
+            before = sum(size for pack, size in packs.items() if pack < self.pack)
+            done, inside = len(ids), (before + self.leaf) / max(total, 1)
+        return min((done + inside) / parts, 1.0)
 
 
 def first_state(now_us: int, random: bytes) -> ScrubState:

@@ -75,10 +75,10 @@ def test_the_state_is_kept() -> None:
 
 def test_progress_goes_through_the_directories() -> None:
     ids = [b"b", b"d"]
-    assert RUNNING.progress(ids) == pytest.approx(0.5 + 77 / LEAVES / 2)
-    assert replace(RUNNING, directory=b"", leaf=0).progress(ids) == 0
-    assert first_state(NOW, RANDOM).progress(ids) == 0
-    assert RUNNING.progress([]) == 0
+    assert RUNNING.progress(ids, {}) == pytest.approx(0.5 + 77 / LEAVES / 2)
+    assert replace(RUNNING, directory=b"", leaf=0).progress(ids, {}) == 0
+    assert first_state(NOW, RANDOM).progress(ids, {}) == 0
+    assert RUNNING.progress([], {}) == 0
 
 
 def test_work_rests_in_proportion_to_the_average_step() -> None:
@@ -90,3 +90,12 @@ def test_work_rests_in_proportion_to_the_average_step() -> None:
         last = pace.rest_us(50, 4)
     assert last == 200
     assert pace.rest_us(10**12, 1000) == REST_US_MAX
+
+
+def test_a_position_in_the_packs_makes_an_older_release_start_again() -> None:
+    state = RUNNING.at(b"2" * 8, 50)
+    assert RUNNING.pack is None and ScrubState.decode(state.encode()).pack == b"2" * 8
+    assert state.directory < bytes(15) + b"\x01", "it skips the directories with smaller ids"
+    packs = {b"1" * 8: 100, b"2" * 8: 100, b"3" * 8: 400}
+    assert state.progress([], packs) == 0.25
+    assert state.progress([b"d"], packs) == 0.625

@@ -186,6 +186,9 @@ class BlockFiles:
     ) -> None:
         threads = options.threads
         self.counts = BlockCounts()
+        self.writes_packs = False
+        self.has_single_files = True
+        """False once no data directory is known to have single files."""
         self.read_times, self.write_times = Histogram(), Histogram()
         self.on_corrupt: Callable[[BlockHash], Awaitable[None]] | None = None
         """Callback that queues a block for resync after its file was quarantined or could not be
@@ -541,6 +544,23 @@ class BlockFiles:
         return [directory for _, directory in sorted(self._io.directories.items())]
 
     async def next_leaf(
+        self, directory: BlockDirectory, leaf: int
+    ) -> tuple[int, list[BlockCopy]] | None:
+        """Like `next_single_files`, with the packed blocks that would be in the leaf."""
+        return await self.next_single_files(directory, leaf)
+
+    def pack_sizes(self) -> dict[bytes, int]:
+        """Return the indexed length of each pack, in the order of their ids."""
+        return {}
+
+    async def next_records(self, pack: bytes, offset: int) -> list[BlockCopy]:
+        """Return some of a pack's live records from `offset` on, in order, or none at its end.
+
+        Raises StorageFailed, including when a disk is unmounted.
+        """
+        return []
+
+    async def next_single_files(
         self, directory: BlockDirectory, leaf: int
     ) -> tuple[int, list[BlockCopy]] | None:
         """Return the number and block files of the first leaf directory at or after `leaf`.

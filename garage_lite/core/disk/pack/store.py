@@ -35,7 +35,7 @@ from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
 from garage_lite.core.disk.pack.index import PackIndex, set_location
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.writes import Packs, PackWrite, is_good
-from garage_lite.core.errors import BlockCorrupt, BlockMissing, NodeError, StorageFailed
+from garage_lite.core.errors import BlockCorrupt, BlockMissing, DamagedRow, NodeError, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Entropy, Files
@@ -68,9 +68,6 @@ class PackedBlocks(BlockFiles):
         pool: Executor | None,
     ) -> None:
         super().__init__(files, block_io, state, options, pool)
-        self.writes_packs = False
-        self.has_single_files = True
-        """False once no data directory is known to have single files."""
         self.index = index
         self._pack_io = io = PackIo(files, self.directories)
         self._count_against_limit(_USAGE, io.usage)
@@ -365,11 +362,26 @@ class PackedBlocks(BlockFiles):
         files = single[1] if single is not None and single[0] == number else []
         return number, files + await self._read(locate)
 
-    async def next_single_files(
-        self, directory: BlockDirectory, leaf: int
-    ) -> tuple[int, list[BlockCopy]] | None:
-        """Like `next_leaf`, without the packed blocks."""
-        return await super().next_leaf(directory, leaf)
+    def pack_sizes(self) -> dict[bytes, int]:
+        sizes = {}
+        try:
+            for pack, state in self.index.states():
+                sizes[pack] = state.indexed
+        except DamagedRow:
+            self.index.is_damaged = True  # the rescan that follows verifies every block
+        return sizes
+
+    async def next_records(self, pack: bytes, offset: int) -> list[BlockCopy]:
+        try:
+            records = next(filter(None, self.index.records(pack, offset)), [])
+        except DamagedRow:
+            self.index.is_damaged, records = True, []
+
+        def locate() -> list[BlockCopy]:
+            self._io.check_mounted()
+            return [self._pack_io.copy_of(record) for record in records]
+
+        return await self._read(locate)
 
     async def check(self, copy: BlockCopy) -> FileCheckResult:
         if copy.location is None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from bisect import bisect_left
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -71,7 +72,9 @@ class ScrubWorker:
         self._pace = Tranquilizer()
         self._wake = asyncio.Event()
         self._batch: list[BlockCopy] = []
-        """Remaining files of the current leaf directory."""
+        """Remaining files of the current leaf directory, or the next records, last one first."""
+        self._packs: dict[bytes, int] | None = None
+        """The sizes of this run's packs. The blocks of newer ones were verified when written."""
         self._unreadable = 0
         self._last_probed: BlockHash | None = None
         """The last block whose existence was checked, in the phase after all files are verified."""
@@ -101,7 +104,7 @@ class ScrubWorker:
             return
         if command in ("start", "cancel"):
             self._batch = []
-            self._last_probed = None
+            self._last_probed = self._packs = None
             self._unreadable = 0
         await self._save(state)
         self._wake.set()
@@ -117,12 +120,12 @@ class ScrubWorker:
             return IDLE  # an operator can still start it manually
         if due != self.state or not self._is_saved:
             await self._save(due)
-        if due.phase is not ScrubPhase.RUNNING:
+        if due.phase is not ScrubPhase.RUNNING or self._store.files.is_indexing:
             return IDLE
         if self._last_probed is not None:
             return await self._probe_next_blocks()
         if not self._batch:
-            return await self._next_folder()
+            return await (self._next_folder() if due.pack is None else self._next_records())
         start = clock.monotonic_us()
         await self._check_next()
         if clock.monotonic_us() >= self._checkpoint_us:
@@ -144,23 +147,25 @@ class ScrubWorker:
         lines = [f"{format_count(state.corruptions, 'corrupted block')} found so far"]
         if self._unreadable:
             lines.append(f"{self._unreadable} blocks or folders could not be read in this run")
-        running = state.phase is not ScrubPhase.WAITING
-        ids = [directory.id for directory in self._store.files.directories]
+        progress = None
+        if state.phase is not ScrubPhase.WAITING:
+            files = self._store.files
+            has_files = files.has_single_files or not files.writes_packs
+            ids = [directory.id for directory in files.directories if has_files]
+            progress = f"{100 * state.progress(ids, self._packs or files.pack_sizes()):.2f}%"
         return WorkerProgress(
-            tranquility=self._variables[SCRUB_TRANQUILITY],
-            progress=f"{100 * state.progress(ids):.2f}%" if running else None,
-            freeform=lines,
+            tranquility=self._variables[SCRUB_TRANQUILITY], progress=progress, freeform=lines
         )
 
     async def _next_folder(self) -> StepResult:
-        """Advance to the next leaf directory, or to the existence check after the last one."""
+        """Advance to the next leaf directory, or to the packs after the last one."""
         state = self.state
         for directory in self._store.files.directories:
             if directory.id < state.directory:
                 continue
             leaf = state.leaf if directory.id == state.directory else 0
             try:
-                found = await self._store.files.next_leaf(directory, leaf)
+                found = await self._store.files.next_single_files(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("scrub: %s", error.message)
                 self._unreadable += 1
@@ -178,6 +183,22 @@ class ScrubWorker:
                 self._batch = batch
                 if not batch:
                     await self._remove_empty_leaf(directory, number)
+                return BUSY
+        return await self._next_records()
+
+    async def _next_records(self) -> StepResult:
+        """Advance to the next records of a pack, or to the existence check after the last one."""
+        state = self.state
+        if self._packs is None:
+            self._packs = self._store.files.pack_sizes()
+        ids = list(self._packs)
+        for pack in ids[bisect_left(ids, state.pack or b"") :]:
+            offset = state.leaf if pack == state.pack else 0
+            found = await self._store.files.next_records(pack, offset)
+            if self.state is not state:
+                return BUSY  # a command changed the state in the meantime
+            if found:
+                self.state, self._batch = state.at(pack, offset), found[::-1]
                 return BUSY
         return await self._probe_next_blocks()
 
@@ -208,7 +229,7 @@ class ScrubWorker:
             log.warning("scrub: not all blocks could be checked: %s", error.message)
         if self.state is not state:
             return BUSY  # a command changed the state in the meantime
-        self._last_probed = None
+        self._last_probed = self._packs = None
         await self._save(state.completed(*self._now_random()))
         log.info(
             "scrub ended: %d corrupted blocks found so far, %d could not be read",
@@ -236,7 +257,11 @@ class ScrubWorker:
             checked = FileCheckResult.GONE
         if checked in (FileCheckResult.GOOD, FileCheckResult.QUARANTINED):
             await self._check_orphan(copy.name.block, checked)
-        if not batch and batch is self._batch:
+        if batch is not self._batch:
+            return  # the run was cancelled in the meantime
+        if (at := copy.location) is not None:
+            self.state = self.state.at(at.pack, at.end)
+        elif not batch:
             self.state = replace(self.state, leaf=self.state.leaf + 1)
 
     async def _check_orphan(self, block: BlockHash, checked: FileCheckResult) -> None:

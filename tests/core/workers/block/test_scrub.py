@@ -8,7 +8,7 @@ import errno
 import pytest
 
 from garage_lite.core.block.resync import BlockStatus
-from garage_lite.core.block.scrub import DAY_US, ScrubPhase
+from garage_lite.core.block.scrub import DAY_US, ScrubPhase, ScrubState
 from garage_lite.core.errors import BlockCorrupt, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.resync import failed_entries
@@ -384,5 +384,33 @@ def test_empty_leaf_directories_are_removed() -> None:
         await scrub.command("start")
         assert await steps(scrub) == 1
         assert not node.disk.exists(empty) and node.store.files.has(kept)
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("block_format", ["packs"], indirect=True)
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_packs_are_read_from_start_to_end(is_resumed: bool, monkeypatch) -> None:
+    """A run that release ee5fa55e began has a position among the hashes, so it reads them all."""
+
+    async def scenario() -> None:
+        node = await filled(TWO)
+        await node.close()
+        node = await Node.open(node.disk, TWO)
+        await node.put(noise(FILES, 40), FILES)
+        if is_resumed:
+            halfway = ScrubState(ScrubPhase.RUNNING, 0, node.store.files.directories[1].id, 30_000)
+            await node.state.set("scrub", halfway.encode())
+        scrub, check, read = scrub_of(node), node.store.files.check, []
+        monkeypatch.setattr(
+            node.store.files, "check", lambda copy: read.append(copy.location) or check(copy)
+        )
+        await scrub.command("start")
+        progress = []
+        while (await scrub.work()).state is not WorkerState.IDLE:
+            progress.append(float(scrub.progress().progress[:-1]))
+        assert len({at.pack for at in read}) == 3
+        assert read == sorted(set(read)) and len(read) == FILES + 1
+        assert progress == sorted(progress) and progress[0] < 20 and progress[-1] > 80
 
     run(scenario())
