@@ -329,7 +329,7 @@ def build_tables(
     replica.object_written = version_cache.invalidate
     single = SingleNodeTables(replica, layout, clock)
     many = QuorumTables(replica, layout, quorum, registers, timestamps, clock, entropy, pull_layout)
-    time = AgreedTime(cluster, layout, clock)
+    time = AgreedTime(cluster, layout, clock, NodeState(replica, clock), timestamps.newest)
     return TableCoordinator(
         replica, layout, cluster, timestamps, single, many, rows, settings, version_cache, time
     )

@@ -29,6 +29,15 @@ PROTECTION: Final = (
         run="remote.protection:object_lock",
     ),
     command(
+        "bucket max-retention",
+        "Show or limit for how long access keys may lock data",
+        _BUCKET,
+        value_option("--days", "N", "Refuse a retention of more than this many days"),
+        value_option("--years", "N", "Refuse a retention of more than this many years"),
+        flag("--remove", "Remove the limit; a vault is then limited to its own days"),
+        run="remote.protection:max_retention",
+    ),
+    command(
         "bucket vault",
         "Set up a bucket for backups, with a key that can't destroy them",
         Positional("BUCKET", "Name of a new or an existing bucket", kind="bucket"),

@@ -24,7 +24,7 @@ bucket encryption
 bucket versioning/empty
 bucket policy/public/block-public-access/object-acls
 bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status/purge-writes
-bucket object-lock/vault/grant-prefix/remove-preset
+bucket object-lock/max-retention/vault/grant-prefix/remove-preset
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set

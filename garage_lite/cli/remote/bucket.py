@@ -146,15 +146,39 @@ def print_public_access(bucket: dict[str, Any]) -> None:
 
 
 def _print_protection(bucket: dict[str, Any]) -> None:
-    if "objectLock" in bucket:
+    if "objectLock" in bucket or "maxRetentionDays" in bucket:
         print("\n==== OBJECT LOCK ====")
-        retention = retention_text(bucket["objectLock"]["defaultRetention"])
-        print_table([("Default retention:", retention)])
+        print_table(lock_rows(bucket))
     presets: list[Row] = [
         (key["access"], key["accessKeyId"], key["name"], key["prefix"] or "")
         for key in bucket.get("presetKeys", [])
     ]
     _print_section("KEYS WITH A PRESET", ("Access", "Access key", "", "Prefix"), presets)
+    others: list[Row] = [
+        (",".join(key["access"]), key["accessKeyId"], key["name"])
+        for key in bucket.get("policyKeys", [])
+    ]
+    _print_section("KEYS IN THE BUCKET POLICY", ("At most", "Access key", ""), others)
+
+
+def lock_rows(bucket: dict[str, Any]) -> list[Row]:
+    """Describe the bucket's default and maximum retention, and what it locks as a vault."""
+    default = bucket.get("objectLock", {}).get("defaultRetention")
+    rows: list[Row] = [("Default retention:", retention_text(default))]
+    if bucket.get("vault"):
+        rows.append(("Vault:", "the retention starts when a version is deleted or overwritten"))
+    for former in bucket.get("formerVaultPeriods", []):
+        period = retention_text({"mode": "COMPLIANCE", "days": former["days"]})
+        rows.append(("Former vault setting:", f"{period}, in force until {former['until']}"))
+    if bucket.get("vault") or "maxRetentionDays" in bucket:
+        rows.append(("Maximum retention:", max_retention_text(bucket)))
+    return rows
+
+
+def max_retention_text(bucket: dict[str, Any]) -> str:
+    if (days := bucket.get("maxRetentionDays")) is not None:
+        return f"{days} day{'' if days == 1 else 's'}"
+    return "that of the vault" if bucket.get("vault") else "none"
 
 
 def retention_text(retention: dict[str, Any] | None) -> str:

@@ -181,6 +181,10 @@ def _print_key(key: dict[str, Any]) -> None:
         print("\n==== PRESETS FOR THIS KEY ====")
         rows = [(each["access"], each["bucketName"], each["prefix"] or "") for each in presets]
         print_table([("Access", "Bucket", "Prefix"), *rows])
+    if others := key.get("policyBuckets"):
+        print("\n==== BUCKET POLICIES THAT NAME THIS KEY ====")
+        rows = [(",".join(each["access"]), each["bucketName"]) for each in others]
+        print_table([("At most", "Bucket"), *rows])
     print("\n==== BUCKETS FOR THIS KEY ====")
     buckets: list[Row] = [("Permissions", "ID", "Global aliases", "Local aliases")]
     for bucket in key["buckets"]:

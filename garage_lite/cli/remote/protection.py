@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.cli.remote.bucket import print_bucket, retention_text
+from garage_lite.cli.remote.bucket import lock_rows, max_retention_text, print_bucket
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.tables import print_table
+from garage_lite.core.model.object_lock.configuration import days_of_years
 
 _COMPLIANCE_WARNING: Final = (
     "Compliance mode can't be undone: until a version's retention ends, nobody can delete it or"
@@ -19,10 +20,7 @@ _COMPLIANCE_WARNING: Final = (
 
 async def object_lock(context: Context, api: Api) -> None:
     values = context.values
-    period = {unit: _count(values, unit) for unit in ("days", "years") if values[unit] is not None}
-    mode, remove = _mode(values), values["no_default_retention"]
-    if len(period) > 1:
-        raise CommandFailed("Give either --days or --years, not both.")
+    period, mode, remove = _period(values), _mode(values), values["no_default_retention"]
     if remove and (period or mode):
         raise CommandFailed(
             "--no-default-retention can't be combined with --days, --years or --mode."
@@ -39,13 +37,28 @@ async def object_lock(context: Context, api: Api) -> None:
             body["defaultRetention"] = _retention(bucket, mode, period)
             _confirm(values, body["defaultRetention"]["mode"])
         bucket = await api.call("SetBucketObjectLock", body)
-    lock = bucket.get("objectLock")
-    print_table(
-        [
-            ("Object Lock:", "disabled" if lock is None else "enabled"),
-            ("Default retention:", retention_text(lock and lock["defaultRetention"])),
-        ]
-    )
+    state = "enabled" if "objectLock" in bucket else "disabled"
+    print_table([("Object Lock:", state), *lock_rows(bucket)])
+
+
+async def max_retention(context: Context, api: Api) -> None:
+    values = context.values
+    period, remove = _period(values), values["remove"]
+    if remove and period:
+        raise CommandFailed("--remove can't be combined with --days or --years.")
+    bucket = await _find(api, values)
+    if period or remove:
+        days = days_of_years(period["years"]) if "years" in period else period.get("days")
+        body = {"bucketId": bucket["id"], "days": days, "remove": remove}
+        bucket = await api.call("SetBucketMaxRetention", body)
+    print_table([("Maximum retention:", max_retention_text(bucket))])
+
+
+def _period(values: Values) -> dict[str, int]:
+    period = {unit: _count(values, unit) for unit in ("days", "years") if values[unit] is not None}
+    if len(period) > 1:
+        raise CommandFailed("Give either --days or --years, not both.")
+    return period
 
 
 def _retention(bucket: dict[str, Any], mode: str | None, period: dict[str, int]) -> dict[str, Any]:

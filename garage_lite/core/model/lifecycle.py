@@ -289,6 +289,8 @@ class KeyEvaluator:
         self._count = 0
         self._newest: VersionSummary | None = None
         self._newer: VersionSummary | None = None
+        self.noncurrent_days = 0
+        """After a REMOVE, the days of the rule that caused it."""
 
     def evaluate(self, version: VersionSummary) -> LifecycleAction:
         """Return the action for the next older version."""
@@ -301,11 +303,8 @@ class KeyEvaluator:
                 if not version.is_marker and self._is_due(version)
                 else LifecycleAction.KEEP
             )
-        return (
-            LifecycleAction.REMOVE
-            if self._noncurrent_is_due(version, newer)
-            else LifecycleAction.KEEP
-        )
+        self.noncurrent_days = min(self._passed_days(version, newer), default=0)
+        return LifecycleAction.REMOVE if self.noncurrent_days else LifecycleAction.KEEP
 
     @property
     def has_expired_marker(self) -> bool:
@@ -325,14 +324,15 @@ class KeyEvaluator:
         due = expiry(self._rules, version, self._calendar)
         return due is not None and due.at_ms <= self._now_ms
 
-    def _noncurrent_is_due(self, version: VersionSummary, newer: VersionSummary) -> bool:
-        """Return whether a noncurrent version has expired. It became noncurrent when `newer` was
-        created."""
+    def _passed_days(self, version: VersionSummary, newer: VersionSummary) -> Iterator[int]:
+        """Return the days of each rule by which a noncurrent version has expired. It became
+        noncurrent when `newer` was created."""
         newer_noncurrent = self._count - 2
-        return any(
-            "noncurrent_days" in rule
+        return (
+            rule["noncurrent_days"]
+            for rule in self._rules
+            if "noncurrent_days" in rule
             and _matches_version(rule, version)
             and newer_noncurrent >= rule.get("newer_noncurrent", 0)
             and self._calendar.after(newer.mtime_ms, rule["noncurrent_days"]) <= self._now_ms
-            for rule in self._rules
         )

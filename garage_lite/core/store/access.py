@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from garage_lite.core.errors import AccessDenied, AclConflict, MalformedPolicy, NotAllowedHere
+from garage_lite.core.model.access.conditions import LOCK_KEYS
 from garage_lite.core.model.access.exposure import (
     PublicRoute,
     public_routes,
@@ -28,6 +29,7 @@ from garage_lite.core.model.access.settings import (
     blocks,
     has_object_acls,
     policy_document,
+    policy_of,
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.policy import PolicyDocument
@@ -59,8 +61,15 @@ class BucketAccess:
         text = policy_text(body)
         names = [name for name, _ in bucket.aliases.items()]
         names += [name.partition(":")[2] for name, _ in bucket.local_aliases.items()]
-        policy = parse_policy(text, names)
-        await self._check_keys({key_id for each in policy.statements for key_id in each.key_ids})
+        # A policy that is read, edited and stored again may name deleted keys and former aliases.
+        old = stored.statements if (stored := policy_of(bucket)) else ()
+        policy = parse_policy(
+            text, [*names, *(name for each in old for name in each.bucket_names if name)]
+        )
+        known = {key_id for each in old for key_id in each.key_ids}
+        await self._check_keys({key for each in policy.statements for key in each.key_ids} - known)
+        if any(test.key in LOCK_KEYS for each in policy.statements for test in each.conditions):
+            self.require_feature(Feature.LOCK_LIMITS)
         if policy.is_public and blocks(bucket, Block.NEW_POLICY):
             raise AccessDenied(
                 "Access Denied. The policy is public, and the bucket has BlockPublicPolicy set."
@@ -88,7 +97,7 @@ class BucketAccess:
         if blocks(bucket, Block.NEW_POLICY) or blocks(bucket, Block.POLICY):
             raise NotAllowedHere("The bucket has a public access block. Remove that first.")
         name = next((name for name, _ in bucket.aliases.items()), "*")
-        document = _edited_policy(with_public_read(stored_text(bucket), name))
+        document = edited_policy(with_public_read(stored_text(bucket), name))
         await self.buckets.configure(bucket.id, {"policy": document}, based_on=bucket)
 
     async def make_private(self, bucket: Bucket) -> None:
@@ -102,7 +111,7 @@ class BucketAccess:
         settings: dict[Setting, Any] = {}
         if text is not None and not _BY_POLICY.isdisjoint(routes):
             try:
-                settings["policy"] = _edited_policy(without_public_read(text))
+                settings["policy"] = edited_policy(without_public_read(text))
             except NotAllowedHere:
                 # A suspended policy stays as it is, and is reported as a blocked route.
                 if not _BY_POLICY.isdisjoint(public_routes(bucket, has_links=False)):
@@ -145,7 +154,11 @@ class BucketAccess:
         await self.buckets.set_documents(bucket.id, documents)
 
 
-def _edited_policy(text: str | None) -> PolicyDocument | None:
-    """Return the stored form of a policy that gained or lost a statement for everyone. Its other
-    statements may name a deleted key or a former name of the bucket, and are not checked again."""
-    return None if text is None else policy_document(text, parse_policy(policy_text(text.encode())))
+def edited_policy(text: str | None) -> PolicyDocument | None:
+    """Return the stored form of a policy that gained or lost statements. The others may name a
+    deleted key or a former name of the bucket, and are not checked again."""
+    if text is None:
+        return None
+    # Only a JSON string can hold a lone surrogate, and there its escape is valid.
+    text = policy_text(text.encode(errors="backslashreplace"))
+    return policy_document(text, parse_policy(text))

@@ -24,6 +24,7 @@ from garage_lite.core.errors import (
     BucketAlreadyExists,
     BucketAlreadyOwned,
     BucketNotEmpty,
+    InvalidRetentionPeriod,
     NoSuchAccessKey,
     NoSuchBucket,
     NoSuchUpload,
@@ -35,7 +36,10 @@ from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.object_lock.configuration import (
+    YEARS_MAX,
     DefaultRetention,
+    days_of_years,
+    default_retention,
     is_lock_enabled,
     with_lock,
 )
@@ -48,6 +52,12 @@ from garage_lite.core.model.rowkeys import (
     upload_name_of,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
+from garage_lite.core.model.vault import (
+    MAX_RETENTION,
+    check_default,
+    with_default_retention,
+    with_vault_recorded,
+)
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import FencedScan, close_for_deletion
 from garage_lite.core.store.catalog.bucket_rows import (
@@ -382,7 +392,9 @@ class Buckets:
             if based_on and any(getattr(bucket, n) != getattr(based_on, n) for n in settings):
                 raise OperationAborted
             changed = {name: getattr(bucket, name).set(settings[name], stamp) for name in settings}
-            return [bucket_update(replace(bucket, **changed))]
+            # The change may remove what makes the bucket a vault, or add it.
+            bucket = replace(with_vault_recorded(bucket, stamp), **changed)
+            return [bucket_update(with_vault_recorded(bucket, stamp))]
 
         await write_edit(self._tables, edit)
 
@@ -420,15 +432,43 @@ class Buckets:
 
         Existing versions are not changed. Raises NotAllowedHere if a node is too old or the
         cluster is not in the consistent mode. Raises Unavailable, naming the node, if the lock is
-        not enabled yet and a replica does not take part.
+        not enabled yet and a replica does not take part. Raises InvalidRetentionPeriod if the
+        default exceeds the bucket's maximum.
         """
         self._require_lock_support()
         await self._tables.settings.refresh()
-        if not is_lock_enabled(stored_bucket(self._tables.latest(), bucket_id)):
+        before = stored_bucket(self._tables.latest(), bucket_id)
+        check_default(before, default)
+        if not is_lock_enabled(before):
             await make_versioning_permanent(self._tables, self._replicas, bucket_id)
+        now_ms = await self._tables.agreed_time.start_period()
 
         def edit(view: View, stamp: int) -> list[Update]:
-            return [bucket_update(with_lock(stored_bucket(view, bucket_id), default, stamp))]
+            bucket = stored_bucket(view, bucket_id)
+            check_default(bucket, default)
+            return [bucket_update(with_default_retention(bucket, default, stamp, now_ms))]
+
+        await write_edit(self._tables, edit)
+
+    async def set_max_retention(self, bucket_id: BucketId, days: int | None) -> None:
+        """Limit for how long access keys may lock data, now or once the bucket has Object Lock.
+
+        None removes the limit. Raises InvalidRetentionPeriod, or NotAllowedHere if a node is too
+        old to enforce it.
+        """
+        if days is not None and not 0 < days <= days_of_years(YEARS_MAX):
+            raise InvalidRetentionPeriod(
+                f"The maximum retention must be between 1 day and {YEARS_MAX} years."
+            )
+        if days is not None and self._features is not None:
+            self._features.require_storable(Feature.LOCK_LIMITS)
+
+        def edit(view: View, stamp: int) -> list[Update]:
+            bucket = stored_bucket(view, bucket_id)
+            if days is not None or bucket.documents.entries:
+                bucket = replace(bucket, documents=bucket.documents.set(MAX_RETENTION, days, stamp))
+            check_default(bucket, default_retention(bucket))
+            return [bucket_update(bucket)]
 
         await write_edit(self._tables, edit)
 

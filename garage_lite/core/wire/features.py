@@ -34,6 +34,7 @@ class Feature(Enum):
     SHARE_LINKS = 2, "Revocable share links"
     ACL_GENERATIONS = 3, "Switching ACLs on again"
     BLOCKED_SHARE_LINKS = 3, "Blocking share links"
+    LOCK_LIMITS = 3, "A limit on Object Lock"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

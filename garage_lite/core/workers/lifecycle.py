@@ -7,7 +7,7 @@ Expiration deletes data based on the time, so the clock is not trusted blindly: 
 year ahead makes every object look old. The worker uses the median of the nodes' clocks. After a
 jump it cannot determine which time is right, so nothing expires until the clock has run steadily
 for a day, which gives an operator time to notice. The same pause applies if many days have passed
-since the last run.
+since the last run. Buckets with Object Lock do not rely on this (see lifecycle_scan.py).
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.rowkeys import Table, in_bucket
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -149,8 +150,10 @@ class LifecycleWorker:
         self._bucket_count = 0
         self._scan: tuple[BucketId, LifecycleScan] | None = None
         self._checkpoint_us = 0
+        self._record_us = 0
 
     async def work(self) -> StepResult:
+        await self._record_time()
         now_us = self._clock.now_us()
         if now_us is None:
             return IDLE
@@ -172,6 +175,13 @@ class LifecycleWorker:
         if end_us >= self._checkpoint_us:
             await self._checkpoint(self._run)
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
+
+    async def _record_time(self) -> None:
+        """Keep the node's running time up to date, by which locked buckets count days."""
+        if self._monotonic_us() >= self._record_us:
+            self._record_us = self._monotonic_us() + CHECKPOINT_US
+            if any(map(may_hold_locks, self._catalog.buckets())):
+                await self._store.tables.agreed_time.record()
 
     async def _begin(self, day: int) -> bool:
         if day < self._run.day:  # the clock was ahead during the last run

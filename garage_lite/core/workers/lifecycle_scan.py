@@ -6,6 +6,9 @@ rows stream by, so a key may have any number of them.
 A deletion removes exactly the version that was evaluated, or nothing. The scan read that version
 from one replica some time ago. A current version is therefore deleted on the condition that it is
 still current, and other versions only after a quorum read has confirmed their state.
+
+In a bucket with Object Lock, the wall clock only selects the candidates. `AgreedTime` must then
+confirm that a date has passed, and that a noncurrent version has been so for the rule's days.
 """
 
 from __future__ import annotations
@@ -23,10 +26,12 @@ from garage_lite.core.model.lifecycle import (
     LifecycleDocument,
     LifecycleRule,
     VersionSummary,
+    expiry,
     rules_for,
     upload_expiry,
 )
 from garage_lite.core.model.notifications.rules import rules_of
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
     OBJECT_PREFIX,
@@ -67,12 +72,16 @@ async def expire_current(
 
 
 async def remove_noncurrent(
-    store: LifecycleServices, bucket: Bucket, key: bytes, expired: Iterable[ObjectVersion]
+    store: LifecycleServices,
+    bucket: Bucket,
+    key: bytes,
+    expired: Iterable[ObjectVersion],
+    noncurrent_ms: int = 0,
 ) -> int:
     """Permanently delete the given versions of a key, and return the number deleted.
 
     A version is deleted only if it still exists, is noncurrent, has the same tags and is not
-    locked.
+    locked. With Object Lock, it must also have been noncurrent for `noncurrent_ms`.
     """
     prefix = object_prefix(bucket.id, key)
     wanted = {version.timestamp: version.attributes for version in expired}
@@ -82,8 +91,8 @@ async def remove_noncurrent(
 
     rows = await store.tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
     alive = live_versions(decode_versions(rows))
-    gone = [version for version in alive if is_expired(alive, version)]
-    return await store.objects.remove_expired(bucket, key, gone, is_expired)
+    gone = [version for version in reversed(alive) if is_expired(alive, version)]
+    return await store.objects.remove_expired(bucket, key, gone, is_expired, noncurrent_ms)
 
 
 async def remove_lone_marker(
@@ -136,7 +145,10 @@ class _Key:
 class _Expired:
     def __init__(self) -> None:
         self.current: list[tuple[bytes, ObjectVersion]] = []
-        self.noncurrent: dict[bytes, list[ObjectVersion]] = {}
+        self.due_ms: list[int] = []
+        """When each of `current` expired, in a bucket with Object Lock."""
+        self.noncurrent: dict[tuple[bytes, int], list[ObjectVersion]] = {}
+        """By key and by the days of the rule."""
         self.markers: list[tuple[bytes, VersionTimestamp]] = []
         self.count = 0
 
@@ -168,6 +180,8 @@ class LifecycleScan:
         self._key: _Key | None = None
         self._at = b""
         """The row of `_key` from which to continue."""
+        self._passed_ms = 0
+        """A time that `AgreedTime` has confirmed."""
 
     def _start(self, table: Table, rules: Sequence[LifecycleRule]) -> bytes:
         """Return the row key prefix shared by all rows that a rule may match, or empty bytes if
@@ -239,8 +253,12 @@ class LifecycleScan:
         verdict = one.evaluator.evaluate(seen)
         if verdict is LifecycleAction.EXPIRE:
             found.current.append((one.name, version))
+            if may_hold_locks(self._bucket):
+                due = expiry(rules_for(self._document, one.name), seen, self._calendar)
+                found.due_ms.append(now_ms if due is None else due.at_ms)
         elif verdict is LifecycleAction.REMOVE:
-            found.noncurrent.setdefault(one.name, []).append(version)
+            group = one.name, one.evaluator.noncurrent_days
+            found.noncurrent.setdefault(group, []).append(version)
         found.count += verdict is not LifecycleAction.KEEP
 
     def _end_key(self, found: _Expired) -> None:
@@ -251,6 +269,10 @@ class LifecycleScan:
 
     async def _delete(self, found: _Expired) -> int:
         bucket, count = self._bucket, 0
+        if found.due_ms:
+            await self._confirm(found.due_ms)
+            pairs = zip(found.current, found.due_ms, strict=True)
+            found.current = [one for one, due_ms in pairs if due_ms <= self._passed_ms]
         if found.current:
             count += await expire_current(self._store.objects, bucket, found.current)
         noncurrent = list(found.noncurrent.items())
@@ -258,8 +280,19 @@ class LifecycleScan:
         count += sum([gone async for gone in map_bounded(self._remove_marker, found.markers)])
         return count
 
-    async def _remove_noncurrent(self, key: bytes, expired: Sequence[ObjectVersion]) -> int:
-        count = await remove_noncurrent(self._store, self._bucket, key, expired)
+    async def _confirm(self, moments_ms: Iterable[int]) -> None:
+        """Raise `_passed_ms` to the latest of the moments that has certainly passed."""
+        for moment_ms in sorted(set(moments_ms), reverse=True):
+            time = self._store.tables.agreed_time
+            if moment_ms > self._passed_ms and await time.has_passed(moment_ms):
+                self._passed_ms = moment_ms
+
+    async def _remove_noncurrent(
+        self, group: tuple[bytes, int], expired: Sequence[ObjectVersion]
+    ) -> int:
+        key, days = group
+        period_ms = days * self._calendar.day_ms
+        count = await remove_noncurrent(self._store, self._bucket, key, expired, period_ms)
         if count and rules_of(self._bucket):
             if count < len(expired):
                 prefix = object_prefix(self._bucket.id, key)

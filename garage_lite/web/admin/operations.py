@@ -53,7 +53,7 @@ from garage_lite.web.admin.notifications import rules as notification_rules
 from garage_lite.web.admin.notifications import targets as notification_targets
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.fields import AdminFields, Authorize, allow_all
 
 log = logging.getLogger(__name__)
 
@@ -222,6 +222,7 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
     "SetBucketObjectLock": _post(object_lock.set_object_lock),
+    "SetBucketMaxRetention": _post(object_lock.set_max_retention),
     "CreateVault": _post(presets.create_vault),
     "AllowBucketKeyPrefix": _post(presets.allow_prefix),
     "RemoveBucketKeyPreset": _post(presets.remove_preset),
@@ -275,7 +276,9 @@ def bound_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitab
     return {name: partial(call, context, name) for name in OPERATIONS}
 
 
-async def call(context: AdminContext, name: str, parameters: Any) -> Any:
+async def call(
+    context: AdminContext, name: str, parameters: Any, authorize: Authorize = allow_all
+) -> Any:
     """Run one operation. `parameters` and the result are JSON values; null means no parameters.
 
     Raises AdminError. Any other exception is a bug.
@@ -283,7 +286,7 @@ async def call(context: AdminContext, name: str, parameters: Any) -> Any:
     wanted = operation(name)
     if wanted.body is BodyForm.LIST:
         parameters = {"nodes": parameters}
-    fields = AdminFields(parameters)
+    fields = AdminFields(parameters, authorize=authorize)
     try:
         if wanted.per_node:
             return await _on_nodes(context, name, wanted, fields)

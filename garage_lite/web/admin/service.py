@@ -230,7 +230,10 @@ class AdminEndpoint:
             parameters = {**members, "body": body} if wanted.body is BodyForm.MEMBER else body
         if observer := request.get(OBSERVER):
             observer(name, parameters)
-        return _json(await call(self._context, name, parameters), 200)
+        result = await call(
+            self._context, name, parameters, lambda other: self._authorize(request, other)
+        )
+        return _json(result, 200)
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:
         details = {

@@ -278,6 +278,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     assert (await answers.do("GetKeyInfo", {"id": key}))["presets"]
     await answers.do("RemoveBucketKeyPreset", who)
     vault = await answers.do("CreateVault", {"globalAlias": "vault"})
+    await answers.do("SetBucketMaxRetention", {"bucketId": vault["bucket"]["id"], "days": 90})
     unlocked = {"bucketId": vault["bucket"]["id"], "removeDefaultRetention": True}
     await answers.do("SetBucketObjectLock", unlocked)
     await answers.do("AddBucketAlias", {"bucketId": bucket, "globalAlias": "other"})

@@ -618,6 +618,7 @@ class TableCoordinator:
         """Cancel the requests in flight to slow nodes and persist the exact newest timestamp."""
         await self.settings.stop()
         await self._quorum.close()
+        await self.agreed_time.close()
         await self.timestamps.close()
 
 

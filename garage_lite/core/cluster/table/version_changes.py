@@ -160,7 +160,8 @@ class UpdateVersion:
 
     name: bytes
     """The result of `update_name`."""
-    named: tuple[bytes]
+    named: tuple[bytes, ...]
+    """The version's row, followed by any others that `update` needs."""
     update: VersionUpdate
     deletes_only: bool
     conditions: ClassVar[None] = None

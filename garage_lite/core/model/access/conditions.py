@@ -51,6 +51,12 @@ UPLOAD_HEADER_KEYS: Final = frozenset(
     )
 )
 """Keys for the headers that describe a new object."""
+LOCK_MODE: Final = "s3:object-lock-mode"
+LOCK_UNTIL: Final = "s3:object-lock-retain-until-date"
+LOCK_DAYS: Final = "s3:object-lock-remaining-retention-days"
+LOCK_HOLD: Final = "s3:object-lock-legal-hold"
+LOCK_KEYS: Final = frozenset([LOCK_MODE, LOCK_UNTIL, LOCK_DAYS, LOCK_HOLD])
+"""Keys for the lock that a request asks for."""
 _STRING_KEYS: Final = (
     *("aws:referer", "aws:useragent", "aws:userid", "s3:versionid", "s3:delimiter"),
     *(PREFIX, COPY_SOURCE, REQUEST_TAG_KEYS, EXISTING_TAG, REQUEST_TAG, *UPLOAD_HEADER_KEYS),
@@ -61,6 +67,10 @@ _KINDS: Final[dict[str, tuple[Kind, ...]]] = {
     "aws:securetransport": (Kind.BOOL, Kind.STRING),
     "aws:currenttime": (Kind.DATE,),
     "aws:epochtime": (Kind.DATE, Kind.NUMBER),
+    LOCK_MODE: (Kind.STRING,),
+    LOCK_UNTIL: (Kind.DATE,),
+    LOCK_DAYS: (Kind.NUMBER,),
+    LOCK_HOLD: (Kind.STRING,),
     "s3:max-keys": (Kind.NUMBER, Kind.STRING),
 }
 _COMPARISONS: Final = {

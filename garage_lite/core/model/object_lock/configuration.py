@@ -51,8 +51,12 @@ class DefaultRetention:
 
     @property
     def period_ms(self) -> int:
-        """The length. Years have 365.25 days, rounded up to whole days."""
-        return (self.days or -(-(self.years or 0) * 1461 // 4)) * _DAY_MS
+        return (self.days or days_of_years(self.years or 0)) * _DAY_MS
+
+
+def days_of_years(years: int) -> int:
+    """Return 365.25 days for each year, rounded up."""
+    return -(-years * 1461 // 4)
 
 
 def is_lock_enabled(bucket: Bucket) -> bool:

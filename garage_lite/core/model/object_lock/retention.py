@@ -11,6 +11,7 @@ changes neither. No clock takes part in that order.
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 
@@ -23,6 +24,7 @@ LEGAL_HOLD: Final = "legal-hold"
 RELEASED: Final = "released"
 _MODES: Final = {1: LockMode.GOVERNANCE, 2: LockMode.COMPLIANCE}
 _CODES: Final = {mode: code for code, mode in _MODES.items()}
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:?\d\d)", re.ASCII)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 Attributes = LwwMap[Any]
@@ -47,6 +49,16 @@ class VersionLock(NamedTuple):
 
 
 NO_LOCK: Final = VersionLock()
+
+
+def parse_date(text: str) -> int | None:
+    """Return an ISO 8601 time with a zone in milliseconds, or None if it is invalid."""
+    if not _DATE.fullmatch(text):
+        return None
+    try:
+        return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
+    except (ValueError, OverflowError):
+        return None
 
 
 def lock_of(attributes: Attributes) -> VersionLock:

@@ -44,6 +44,7 @@ from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.limits import OBJECT_BYTES_MAX
 from garage_lite.core.model.block_lists import LIST_PARTS, PartEntry, encode_part_list
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import (
     NULL_VERSION_ID,
     Checksum,
@@ -65,6 +66,7 @@ from garage_lite.core.model.rowkeys import (
     upload_row,
 )
 from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
+from garage_lite.core.model.vault import check_max_retention
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.store.objects.checksums import combine, composite, is_combinable
 from garage_lite.core.store.objects.commit import (
@@ -375,6 +377,11 @@ def _version(
         checksum is None or given.algorithm != checksum.algorithm or given.value != checksum.value
     ):
         raise BadDigest
+    retention = lock_of(upload.attributes).retention
+    if (
+        retention is not None and request.origin is None
+    ):  # The maximum may be newer than the upload.
+        check_max_retention(request.bucket, retention.until_ms - storage.now_ms())
     return planned.version._replace(
         mtime_ms=storage.now_ms() if request.origin is None else request.origin.mtime_ms,
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),

@@ -41,7 +41,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.object_lock.configuration import default_retention
+from garage_lite.core.model.object_lock.configuration import default_retention, may_hold_locks
 from garage_lite.core.model.object_lock.retention import with_default
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
 from garage_lite.core.model.rowkeys import (
@@ -52,6 +52,7 @@ from garage_lite.core.model.rowkeys import (
     object_row,
     timestamp_from_text,
 )
+from garage_lite.core.model.vault import with_written
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
@@ -353,13 +354,8 @@ async def commit_version(
         supersedes = SUPERSEDES_BY_VERSIONING[bucket.versioning.value]
         if version.supersedes is not supersedes or version.null is not bool(supersedes):
             version = version._replace(null=bool(supersedes), supersedes=supersedes)
-        if (
-            not supersedes
-            and version.has_data
-            and (default := default_retention(bucket)) is not None
-        ):
-            attributes = with_default(version.attributes, default, tables.agreed_time.latest_ms())
-            version = version._replace(attributes=attributes)
+        if not supersedes and may_hold_locks(bucket):
+            version = _with_locks(bucket, version, await tables.agreed_time.start_period())
         required = (*checks, bucket_exists(bucket.id))
         if supersedes:
             required += (versioning_known(bucket),)
@@ -386,6 +382,13 @@ async def commit_version(
                 return await again.write_at(sent)
             stamp = rewritten_timestamp(sent)
         version, is_retry = version._replace(replaces=sent), True
+
+
+def _with_locks(bucket: Bucket, version: ObjectVersion, now_ms: int) -> ObjectVersion:
+    """Return a new version of a locked bucket with its time and the default retention."""
+    if version.has_data and (default := default_retention(bucket)) is not None:
+        version = version._replace(attributes=with_default(version.attributes, default, now_ms))
+    return with_written(version, now_ms)
 
 
 async def _check_quota_in_cluster(

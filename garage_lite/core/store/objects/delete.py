@@ -52,6 +52,7 @@ from garage_lite.core.model.rowkeys import (
     object_prefix,
     object_row,
 )
+from garage_lite.core.model.vault import with_written
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
     live_version_by_id,
@@ -142,10 +143,12 @@ async def remove_expired(
     key: bytes,
     versions: Sequence[ObjectVersion],
     is_expired: Callable[[Versions, ObjectVersion], bool],
+    noncurrent_ms: int = 0,
 ) -> int:
     """Remove versions that a read found, except those that are locked, and return their number.
 
-    If the bucket may hold locks, each is checked again by `is_expired(live versions, version)`.
+    If the bucket may hold locks, each is checked again by `is_expired(live versions, version)`,
+    and must have been noncurrent for `noncurrent_ms`.
     """
     prefix = object_prefix(bucket.id, key)
     if await _remove_plainly(storage, bucket, [removal_of(prefix, one) for one in versions]):
@@ -153,7 +156,9 @@ async def remove_expired(
     removed = 0
     for version in versions:
         with suppress(ObjectLocked):
-            removed += await remove_unless_locked(storage, prefix, version, is_expired)
+            removed += await remove_unless_locked(
+                storage, prefix, version, is_expired, noncurrent_ms=noncurrent_ms
+            )
     return removed
 
 
@@ -183,6 +188,7 @@ class _Deletion:
         removes = SUPERSEDES_BY_VERSIONING[self._versioning] is not Supersedes.NONE
         self._checks: Sequence[Precondition] = (versioning_known(bucket),) if removes else ()
         self._lookups = asyncio.Semaphore(_LOOKUPS_MAX)
+        self._written_ms: int | None = None
 
     async def _with_current_versioning(self) -> _Deletion:
         """Return a new `_Deletion` that uses the bucket's current versioning state."""
@@ -202,10 +208,14 @@ class _Deletion:
     def _new_id(self) -> VersionId:
         return VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
 
+    async def _start_period(self) -> None:
+        if may_hold_locks(self._bucket):
+            self._written_ms = await self._tables.agreed_time.start_period()
+
     def _marker(
         self, wanted: DeleteKey, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
     ) -> ObjectVersion:
-        return ObjectVersion(
+        marker = ObjectVersion(
             timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,
             mtime_ms=self._storage.now_ms(),
@@ -214,6 +224,7 @@ class _Deletion:
             replaces=replaces,
             attributes=with_writer(LwwMap(), wanted.writer),
         )
+        return marker if self._written_ms is None else with_written(marker, self._written_ms)
 
     def _result_for_marker(self, marker: ObjectVersion) -> DeleteResult:
         if self._versioning is Versioning.OFF:
@@ -257,6 +268,7 @@ class _Deletion:
         `sent` holds the timestamps of aborted earlier markers, which a few replicas may have
         stored.
         """
+        await self._start_period()
         prefixes = {index: object_prefix(self._bucket.id, one.key) for index, one in keys}
         newest = await self._tables.newest_clocks([prefixes[i] for i in prefixes if i not in sent])
         hiding = await self._hiding(prefixes, newest) if self._reads_first else None
@@ -396,6 +408,7 @@ class _Deletion:
             if self._has_nothing_to_hide(alive):
                 raise _NothingThere
 
+        await self._start_period()
         function = AddVersion(self._marker(wanted, placeholder_timestamp(self._new_id())), check)
         try:
             marker = await self._tables.compare_and_set(prefix, function, self._checks)

@@ -14,7 +14,7 @@ from garage_lite.core.errors import CallerError, NoSuchKey
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName, rules_of
-from garage_lite.core.model.object_lock.retention import Retention
+from garage_lite.core.model.object_lock.retention import Retention, VersionLock
 from garage_lite.core.model.objects import (
     Checksum,
     Encryption,
@@ -309,6 +309,12 @@ class Objects:
 
     # --- Object Lock
 
+    async def effective_lock(
+        self, bucket: Bucket, key: bytes, version: ObjectVersion, *, is_current: bool = False
+    ) -> VersionLock:
+        """Return the version's lock, including a vault's. `is_current` saves a read."""
+        return await object_lock.effective_lock(self._storage, bucket, key, version, is_current)
+
     async def set_retention(
         self,
         bucket: Bucket,
@@ -342,9 +348,10 @@ class Objects:
         key: bytes,
         versions: Sequence[ObjectVersion],
         is_expired: Callable[[Versions, ObjectVersion], bool],
+        noncurrent_ms: int = 0,
     ) -> int:
         """Remove versions for a lifecycle rule. See `delete.remove_expired`."""
-        return await remove_expired(self._storage, bucket, key, versions, is_expired)
+        return await remove_expired(self._storage, bucket, key, versions, is_expired, noncurrent_ms)
 
     async def delete(
         self,

@@ -6,7 +6,12 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NoSuchAccessKey
-from garage_lite.core.model.access.presets import format_prefix, grants_of
+from garage_lite.core.model.access.presets import (
+    format_prefix,
+    grants_of,
+    other_access,
+    stored_text,
+)
 from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
@@ -131,6 +136,14 @@ def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False
         shown["secretAccessKey"] = key.secret
     if presets := _presets_json(context, key):
         shown["presets"] = presets
+    others = [
+        {**_bucket_names(bucket), "access": kinds}
+        for bucket in context.catalog.buckets()
+        if key.id in (stored_text(bucket) or "") or names_key(bucket, key.id)
+        if (kinds := other_access(bucket).get(key.id))
+    ]
+    if others:
+        shown["policyBuckets"] = others
     return shown | {
         "permissions": {"createBucket": key.create_bucket.value},
         "buckets": [_bucket_json(bucket, key) for bucket in context.catalog.buckets_of(key.id)],
@@ -140,8 +153,7 @@ def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False
 def _presets_json(context: StoreContext, key: AccessKey) -> list[dict[str, Any]]:
     return [
         {
-            "bucketId": bucket.id.hex(),
-            "bucketName": next((name for name, _ in bucket.aliases.items()), bucket.id.hex()[:16]),
+            **_bucket_names(bucket),
             "access": grant.access.value,
             "prefix": format_prefix(grant.prefix) if grant.prefix else None,
         }
@@ -150,6 +162,11 @@ def _presets_json(context: StoreContext, key: AccessKey) -> list[dict[str, Any]]
         for grant in grants_of(bucket)
         if grant.key_id == key.id
     ]
+
+
+def _bucket_names(bucket: Bucket) -> dict[str, str]:
+    name = next((name for name, _ in bucket.aliases.items()), bucket.id.hex()[:16])
+    return {"bucketId": bucket.id.hex(), "bucketName": name}
 
 
 def _bucket_json(bucket: Bucket, key: AccessKey) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, Obj
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
-from garage_lite.core.model.rowkeys import Table, block_of, block_ref_row
+from garage_lite.core.model.rowkeys import Table, block_of, block_ref_row, object_prefix
 from garage_lite.core.store.objects.block_users import BlockUser, ObjectUser, UploadUser, users_of
 from garage_lite.core.store.objects.delete import DeleteKey, delete_many
 from garage_lite.core.store.objects.lock.changes import check_removable
@@ -105,9 +105,14 @@ async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
 async def _refuse_locked(context: AdminContext, block: BlockHash) -> None:
     """Raise a bad request if a locked version uses the block, before anything is purged."""
     for one in await _users(context, block):
-        if isinstance(one.user, ObjectUser) and not one.reference.deleted:
+        if (
+            isinstance(one.user, ObjectUser)
+            and not one.reference.deleted
+            and _may_be_locked(context, one)
+        ):
             try:
-                await check_removable(context.storage, one.user.version)
+                prefix = object_prefix(one.reference.bucket, one.user.key)
+                await check_removable(context.storage, prefix, one.user.version)
             except ObjectLocked as locked:
                 raise bad_request(
                     f"Nothing was purged: block {block.hex()[:16]} belongs to the locked object"

@@ -5,7 +5,7 @@ same functions parse and serialize both formats. An empty list means that nothin
 Invalid rules raise AdminError.
 
 The website configuration uses Garage's JSON, with AWS's element names in the routing rules.
-`redirectAllRequestsTo` is a Garage Lite extension, and so are `objectLock` and `presetKeys`.
+`redirectAllRequestsTo` is a Garage Lite extension, and so is all of `protection_json`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
+from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.errors import CallerError
-from garage_lite.core.model.access.presets import format_prefix, grants_of
+from garage_lite.core.model.access.presets import format_prefix, grants_of, other_access
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.cors import CorsDocument
-from garage_lite.core.model.lifecycle import LifecycleDocument, LifecycleRule
+from garage_lite.core.model.lifecycle import DAY_MS, LifecycleDocument, LifecycleRule
 from garage_lite.core.model.object_lock.configuration import default_retention, is_lock_enabled
+from garage_lite.core.model.vault import MAX_RETENTION, former_locks, is_vault
 from garage_lite.core.model.website import (
     DEFAULT_CODE,
     DEFAULT_INDEX,
@@ -30,7 +32,7 @@ from garage_lite.core.model.website import (
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.s3.handlers import cors, lifecycle
 from garage_lite.web.s3.protocol.config_xml import tree_element
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -183,11 +185,29 @@ def _without_none(**members: Any) -> dict[str, Any]:
     return {name: value for name, value in members.items() if value is not None}
 
 
-def protection_json(catalog: CatalogCache, bucket: Bucket) -> dict[str, Any]:
-    """Return the members `objectLock` and `presetKeys`, each only if the bucket has the feature."""
+def protection_json(catalog: CatalogCache, bucket: Bucket, time: AgreedTime) -> dict[str, Any]:
+    """Return the members for Object Lock and the keys in the policy, where they apply."""
     shown: dict[str, Any] = {}
     if is_lock_enabled(bucket):
         shown["objectLock"] = {"defaultRetention": _retention_json(bucket)}
+    if is_vault(bucket):
+        shown["vault"] = True
+    former = [
+        {"days": lock.period_ms // DAY_MS, "until": format_date(until_ms)}
+        for lock in former_locks(bucket)
+        if (until_ms := time.end_of(lock.ended_ms or 0, lock.period_ms)) > time.wall_ms()
+    ]
+    if former:
+        shown["formerVaultPeriods"] = former
+    if (days := bucket.documents.get(MAX_RETENTION)) is not None:
+        shown["maxRetentionDays"] = days
+    others = [
+        {"accessKeyId": key.id, "name": key.name.value, "access": kinds}
+        for key_id, kinds in other_access(bucket).items()
+        if (key := catalog.key(key_id)) is not None
+    ]
+    if others:
+        shown["policyKeys"] = others
     presets = [
         {
             "accessKeyId": key.id,

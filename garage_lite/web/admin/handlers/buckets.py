@@ -269,7 +269,7 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
         shown["publicAccess"] = public
     shown |= _routes_json(context, bucket)
     shown |= access_documents(bucket)
-    shown |= protection_json(context.catalog, bucket)
+    shown |= protection_json(context.catalog, bucket, context.storage.tables.agreed_time)
     return shown | {
         "keys": _keys_json(context, bucket),
         "objects": counters.objects,

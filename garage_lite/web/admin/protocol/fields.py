@@ -8,7 +8,7 @@ for.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, TypeVar
 
@@ -20,17 +20,28 @@ T = TypeVar("T")
 NUMBER_MAX: Final = 2**63 - 1
 TEXT_CHARS_MAX: Final = 64 * 1024
 
+Authorize = Callable[[str], Awaitable[object]]
+"""Raises AdminError unless the caller may call the operation with this name."""
+
+
+async def allow_all(operation: str) -> None:
+    """The `Authorize` of a caller without a token: the console, the CLI or another node."""
+
 
 class AdminFields:
     """The members of one JSON object. Read each member, then call `end`."""
 
-    def __init__(self, value: Any, what: str = "the request") -> None:
+    def __init__(
+        self, value: Any, what: str = "the request", authorize: Authorize = allow_all
+    ) -> None:
         """Raises AdminError unless `value` is an object or null. Null counts as an empty object."""
         if value is not None and not isinstance(value, dict):
             raise Malformed(f"{what} must be a JSON object")
         members = (value or {}).items()
         self._unread: dict[str, Any] = {name: each for name, each in members if each is not None}
         self._what = what
+        self.authorize = authorize
+        """For an operation that, with some members, does the work of another one."""
 
     def optional_text(self, name: str) -> str | None:
         value = self._unread.pop(name, None)

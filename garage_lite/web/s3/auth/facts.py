@@ -1,8 +1,8 @@
 """What a request does to one target, as the rules of actions.py and a policy's conditions see it.
 
-Some values become known only after the request has been dispatched: the stored object, the tags in
-a body, and the source of a copy. Until then, a condition on them gets None, which refuses nothing.
-The code that learns such a value sets it here, and authorizes the request again.
+Some values become known only after the request has been dispatched: the stored object, the tags or
+the lock in a body, and the source of a copy. Until then, a condition on them gets None, which
+refuses nothing. The code that learns such a value sets it here, and authorizes the request again.
 """
 
 from __future__ import annotations
@@ -12,14 +12,19 @@ from typing import Final
 
 from garage_lite.core.model.access import conditions
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.object_lock.retention import VersionLock, parse_date
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import Tags, from_attributes
+from garage_lite.web.s3.protocol.headers import LOCK_HEADERS
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
 
 _HEADERS: Final = {"aws:referer": "referer", "aws:useragent": "user-agent"}
 _CONTINUES_UPLOAD: Final = frozenset(["UploadPart", "UploadPartCopy", "CompleteMultipartUpload"])
 """The headers and tags of these operations' object were checked in CreateMultipartUpload."""
+_CREATES: Final = frozenset(["PutObject", "PostObject", "CopyObject", "CreateMultipartUpload"])
+_LOCKS_IN_BODY: Final = frozenset(["PutObjectRetention", "PutObjectLegalHold"])
 _COPIES: Final = frozenset(["CopyObject", "UploadPartCopy"])
 _LISTINGS: Final = frozenset(
     ["HeadBucket", "ListObjects", "ListObjectsV2", "ListObjectVersions", "ListMultipartUploads"]
@@ -39,6 +44,8 @@ class RequestFacts:
     """Whether a decision asked about the stored object before it was loaded."""
     tags: Tags | None = None
     """The tags in the request's body."""
+    lock: VersionLock | None = None
+    """The lock in the request's body."""
     etag: str | None = None
     """The condition of one entry of DeleteObjects."""
     prefix: str | None = None
@@ -111,6 +118,8 @@ class RequestFacts:
     def _of_new_object(self, key: str) -> Sequence[str] | None:
         if self.request.operation.name in _CONTINUES_UPLOAD and not self.is_source:
             return None
+        if key in conditions.LOCK_KEYS:
+            return self._of_lock(key)
         if key in conditions.UPLOAD_HEADER_KEYS:
             value = self.headers.get(key.removeprefix("s3:"))
             return () if value is None else (value,)
@@ -118,6 +127,27 @@ class RequestFacts:
         if key == conditions.REQUEST_TAG_KEYS:
             return None if tags is None else [tag.key for tag in tags]
         return _tag_value(tags, key.removeprefix(conditions.REQUEST_TAG))
+
+    def _of_lock(self, key: str) -> Sequence[str] | None:
+        name = self.request.operation.name
+        if name in _CREATES:
+            mode, until, hold = map(self.headers.get, LOCK_HEADERS)
+            until_ms = parse_date(until or "")
+        elif name not in _LOCKS_IN_BODY:
+            return ()
+        elif self.lock is None:
+            return None
+        else:
+            retention, is_held = self.lock
+            mode = retention.mode.value if retention else None
+            until_ms = retention.until_ms if retention else None
+            hold = None if is_held is None else ("ON" if is_held else "OFF")
+        values = {conditions.LOCK_MODE: mode, conditions.LOCK_HOLD: hold}
+        if until_ms is not None:
+            left_ms = until_ms - self.request.environment.clock.now_us() // 1000
+            values[conditions.LOCK_UNTIL] = str(until_ms / 1000)
+            values[conditions.LOCK_DAYS] = str(-(-left_ms // DAY_MS))
+        return () if (value := values.get(key)) is None else (value,)
 
     def stored_tags(self) -> Tags | None:
         """Return the tags of the stored object, or None if it is not loaded."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from garage_lite.core.errors import AccessDenied
+from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
-from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock
+from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock, parse_date
+from garage_lite.core.model.vault import check_max_retention, max_retention_days
 from garage_lite.core.store.objects.lock.changes import require_future, require_lock
 from garage_lite.web.s3.auth.actions import BYPASS
 from garage_lite.web.s3.auth.facts import RequestFacts
@@ -21,18 +22,6 @@ from garage_lite.web.s3.protocol.request import S3Request
 MODE, UNTIL, LEGAL_HOLD = LOCK_HEADERS
 BUCKET_LOCK: Final = "x-amz-bucket-object-lock-enabled"
 HOLD_STATES: Final = {"ON": True, "OFF": False}
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:?\d\d)", re.ASCII)
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-
-
-def parse_date(text: str) -> int | None:
-    """Return an ISO 8601 time with a zone in milliseconds, or None if it is invalid."""
-    if not _DATE.fullmatch(text):
-        return None
-    try:
-        return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
-    except (ValueError, OverflowError):
-        return None
 
 
 def requested_lock(
@@ -40,7 +29,7 @@ def requested_lock(
 ) -> VersionLock:
     """Return the lock that the headers or form fields of a write ask for.
 
-    Raises InvalidArgument, or NotAllowedHere if the bucket has no Object Lock.
+    Raises InvalidArgument, AccessDenied, or NotAllowedHere if the bucket has no Object Lock.
     """
     mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(LEGAL_HOLD)
     if mode is None and until is None and hold is None:
@@ -63,7 +52,22 @@ def requested_lock(
         require_future(retention, context.clock.now_us() // 1000)
     if hold is not None and hold not in HOLD_STATES:
         raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
-    return VersionLock(retention, None if hold is None else HOLD_STATES[hold])
+    lock = VersionLock(retention, None if hold is None else HOLD_STATES[hold])
+    check_limits(context, request, lock)
+    return lock
+
+
+def check_limits(context: S3Context, request: S3Request, lock: VersionLock) -> None:
+    """Raise AccessDenied if the lock could last longer than the bucket's maximum retention."""
+    bucket = request.bucket
+    if lock.retention is not None:
+        check_max_retention(bucket, lock.retention.until_ms - context.clock.now_us() // 1000)
+    is_owner = bucket.permissions_of(request.key_id) & Permission.OWNER
+    if lock.legal_hold and not is_owner and max_retention_days(bucket) is not None:
+        raise AccessDenied(
+            "Access Denied. In a bucket with a maximum retention, a legal hold needs the owner"
+            " permission."
+        )
 
 
 def may_bypass(request: S3Request, facts: RequestFacts | None = None) -> bool:

@@ -8,7 +8,7 @@ from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import PartEntry
-from garage_lite.core.model.object_lock.retention import lock_of
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, storage_class_of
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.objects.requests import ConditionOutcome
@@ -54,8 +54,8 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     if not request.query and request.is_ordinary:
         version = await _find(context, request, None)
         reply = HttpResponse(200, object_headers(version, checksum=_wants_checksum(request)))
-        if version.attributes.entries:
-            reply.headers += _attribute_headers(request, version)
+        if version.attributes.entries or may_hold_locks(request.bucket):
+            reply.headers += await _attribute_headers(context, request, version)
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
         await attach_content(reply, context.objects, request.bucket.id, version, 0, version.size)
         return reply
@@ -63,8 +63,8 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, secret)
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
-    if version.attributes.entries and reply.status != 304:
-        reply.headers += _attribute_headers(request, version)
+    if reply.status != 304 and (version.attributes.entries or may_hold_locks(request.bucket)):
+        reply.headers += await _attribute_headers(context, request, version)
     if reply.status in (200, 206):
         await attach_content(reply, context.objects, request.bucket.id, version, start, end, secret)
     return reply
@@ -74,15 +74,20 @@ async def head_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, customer_key(request.header))
     reply, start, end = await _describe(context, request, version)
     _add_expiration_header(context, request, version, reply)
-    if version.attributes.entries and reply.status != 304:
-        reply.headers += _attribute_headers(request, version)
+    if reply.status != 304 and (version.attributes.entries or may_hold_locks(request.bucket)):
+        reply.headers += await _attribute_headers(context, request, version)
     reply.length = end - start
     return reply
 
 
-def _attribute_headers(request: S3Request, version: ObjectVersion) -> list[tuple[str, str]]:
+async def _attribute_headers(
+    context: S3Context, request: S3Request, version: ObjectVersion
+) -> list[tuple[str, str]]:
     """Return the headers about a version's tags and lock that the requester may read."""
-    tags, (retention, hold) = from_attributes(version.attributes), lock_of(version.attributes)
+    tags, is_current = from_attributes(version.attributes), not request.query.get("versionId")
+    retention, hold = await context.objects.effective_lock(
+        request.bucket, request.key, version, is_current=is_current
+    )
     headers: list[tuple[str, str]] = []
     if not tags and retention is None and hold is None:
         return headers

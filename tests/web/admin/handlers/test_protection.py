@@ -169,13 +169,13 @@ async def test_a_vault_is_refused_before_anything_changes(lone):
         "Filter": {"Prefix": "tmp/"},
         "NoncurrentVersionExpiration": {"NoncurrentDays": 3},
     }
-    await put_policy(lone, {"Statement": OWN | {"Principal": {"AWS": who["accessKeyId"]}}})
+    await lone.do("SetBucketMaxRetention", {"bucketId": who["bucketId"], "days": 2})
     await lone.do("DeleteKey", {"id": who["accessKeyId"]})
     await lone.do("UpdateBucket", {"id": who["bucketId"], "body": {"lifecycleRules": [rule]}})
     before = await lone.do("ListBucketsInfo")
     for request, cause in (
         ({"globalAlias": "photos"}, "'quick' removes old versions sooner"),
-        ({"globalAlias": "photos", "days": 3}, "no access key has the id"),
+        ({"globalAlias": "photos", "days": 3}, "longer than the maximum retention"),
         ({"globalAlias": "new", "days": 0}, "1 to 36500 days"),
         ({"globalAlias": "new", "accessKeyId": "GKnone"}, "Access key not found"),
         ({"globalAlias": "Not valid"}, "name"),

@@ -2,17 +2,20 @@
 
 Each is a compare-and-set on the version's row, so the rules of core/model/object_lock/ are checked
 against the state that the change replaces. Whether a retention has ended is established first, for
-the date that a read found. A retention that was extended in between therefore still holds.
+the date that a read found. A retention that was extended in between therefore still holds. A
+vault's lock is established for the successor that a read found, which must then still be live.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
 
 from garage_lite.core.cluster.table.version_changes import UpdateVersion, Versions
 from garage_lite.core.errors import InvalidArgument, NoSuchVersion, NotAllowedHere, ObjectLocked
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.object_lock.configuration import is_lock_enabled
+from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
 from garage_lite.core.model.object_lock.retention import (
     Retention,
     VersionLock,
@@ -24,14 +27,29 @@ from garage_lite.core.model.object_lock.retention import (
     with_retention,
 )
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, object_prefix, object_row
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, bucket_of, object_prefix, object_row
+from garage_lite.core.model.vault import (
+    VaultLock,
+    strongest,
+    vault_locks,
+    written_ms,
+)
+from garage_lite.core.store.catalog.bucket_rows import stored_bucket
 from garage_lite.core.store.objects.commit import find
+from garage_lite.core.store.objects.lock.vault import require_ended, retention_by, successor_of
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import VersionUpdate, update_name
 from garage_lite.core.table.preconditions import version_included
 
+_SUCCESSOR_TRIES: Final = 64
+"""As many as a request removes versions at once."""
+
 LockCheck = Callable[[VersionLock, int], None]
 """Raises ObjectLocked if a version with this lock forbids a change at the given time."""
+
+
+class _SuccessorRemoved(ObjectLocked):
+    """The version may have been current since it was read."""
 
 
 def require_lock(bucket: Bucket) -> None:
@@ -84,14 +102,32 @@ async def set_legal_hold(
     return _existing(await _update(storage, object_prefix(bucket.id, key), found, update))
 
 
-async def check_removable(storage: Storage, version: ObjectVersion, *, bypass: bool = False) -> int:
+async def effective_lock(
+    storage: Storage, bucket: Bucket, key: bytes, version: ObjectVersion, is_current: bool
+) -> VersionLock:
+    """See `Objects.effective_lock`."""
+    stored, locks = lock_of(version.attributes), vault_locks(bucket)
+    if not locks:
+        return stored
+    time, prefix = storage.tables.agreed_time, object_prefix(bucket.id, key)
+    successor = None if is_current else await successor_of(storage.tables, prefix, version)
+    found = [retention_by(time, lock, successor) for lock in locks]
+    if stored.retention is not None:
+        found.append(stored.retention)
+    return stored._replace(retention=strongest(found, time.wall_ms()))
+
+
+async def check_removable(
+    storage: Storage, prefix: bytes, version: ObjectVersion, *, bypass: bool = False
+) -> None:
     """Raise ObjectLocked if the version, as it was read, may not be removed.
 
-    Return a time that has certainly passed. Also raises QuorumNotReached.
+    `prefix` is the object prefix of its key. Also raises QuorumNotReached.
     """
-    return await _confirmed_time(
-        storage, version, lambda lock, now_ms: check_removal(lock, now_ms, bypass=bypass)
-    )
+    await _time_of_removal(storage, version, bypass)
+    if locks := await _binding_locks(storage, prefix, version, bypass):
+        successor = await successor_of(storage.tables, prefix, version)
+        await require_ended(storage.tables.agreed_time, locks, successor)
 
 
 async def remove_unless_locked(
@@ -101,22 +137,70 @@ async def remove_unless_locked(
     is_wanted: Callable[[Versions, ObjectVersion], bool],
     *,
     bypass: bool = False,
+    noncurrent_ms: int = 0,
 ) -> bool:
     """Remove a version that a read found, if `is_wanted(live versions, version)` is still true.
 
+    It is left unless it has certainly been noncurrent for `noncurrent_ms`.
     Return whether this call removed it. Raises ObjectLocked, the errors of `is_wanted`, and those
     of `TableCoordinator.compare_and_set`.
     """
-    now_ms = await check_removable(storage, found, bypass=bypass)
+    for _ in range(_SUCCESSOR_TRIES):
+        with suppress(_SuccessorRemoved):
+            return await _remove(storage, prefix, found, is_wanted, bypass, noncurrent_ms)
+    raise ObjectLocked(
+        "Access Denied because newer versions of the object are being removed. Try again."
+    )
+
+
+async def _remove(
+    storage: Storage,
+    prefix: bytes,
+    found: ObjectVersion,
+    is_wanted: Callable[[Versions, ObjectVersion], bool],
+    bypass: bool,
+    noncurrent_ms: int,
+) -> bool:
+    now_ms = await _time_of_removal(storage, found, bypass)
+    locks, successor = await _binding_locks(storage, prefix, found, bypass), None
+    if locks or noncurrent_ms:
+        time = storage.tables.agreed_time
+        successor = await successor_of(storage.tables, prefix, found)
+        await require_ended(time, locks, successor)
+        since_ms = successor and written_ms(successor)
+        if noncurrent_ms and (
+            since_ms is None or not await time.has_passed(since_ms + noncurrent_ms, since_ms)
+        ):
+            return False
 
     def update(alive: Versions, version: ObjectVersion) -> ObjectVersion | None:
         if not is_wanted(alive, version):
             return None
         check_removal(lock_of(version.attributes), now_ms, bypass=bypass)
+        if successor is not None and all(one.timestamp != successor.timestamp for one in alive):
+            raise _SuccessorRemoved
         removal = version.as_removed()
         return removal._replace(attributes=as_released(removal.attributes))
 
-    return await _update(storage, prefix, found, update, deletes_only=True) is not None
+    removed = await _update(storage, prefix, found, update, deletes_only=True, also=successor)
+    return removed is not None
+
+
+async def _binding_locks(
+    storage: Storage, prefix: bytes, version: ObjectVersion, bypass: bool
+) -> list[VaultLock]:
+    """Return the vault's locks by the present settings, which a long job may not have seen."""
+    if not version.has_data:
+        return []
+    await storage.tables.settings.fresh()
+    locks = vault_locks(stored_bucket(storage.tables.latest(), bucket_of(prefix)))
+    return [lock for lock in locks if not bypass or lock.mode is LockMode.COMPLIANCE]
+
+
+async def _time_of_removal(storage: Storage, version: ObjectVersion, bypass: bool) -> int:
+    return await _confirmed_time(
+        storage, version, lambda lock, now_ms: check_removal(lock, now_ms, bypass=bypass)
+    )
 
 
 async def _confirmed_time(storage: Storage, found: ObjectVersion, check: LockCheck) -> int:
@@ -145,11 +229,14 @@ async def _update(
     found: ObjectVersion,
     update: VersionUpdate,
     deletes_only: bool = False,
+    also: ObjectVersion | None = None,
 ) -> ObjectVersion | None:
-    row = object_row(prefix, found.timestamp)
-    name = update_name(row, storage.entropy.token(TIMESTAMP_BYTES))
-    function = UpdateVersion(name, (row,), update, deletes_only)
-    return await storage.tables.compare_and_set(prefix, function, [version_included(row)])
+    """`also` is another version that `update` looks for among the live ones."""
+    rows = tuple(object_row(prefix, one.timestamp) for one in (found, also) if one is not None)
+    name = update_name(rows[0], storage.entropy.token(TIMESTAMP_BYTES))
+    function = UpdateVersion(name, rows, update, deletes_only)
+    checks = [version_included(row) for row in rows]
+    return await storage.tables.compare_and_set(prefix, function, checks)
 
 
 def _existing(version: ObjectVersion | None) -> ObjectVersion:

@@ -1,4 +1,4 @@
-"""The operation that enables a bucket's Object Lock and sets its default retention."""
+"""The operations that enable a bucket's Object Lock, and set its default and maximum retention."""
 
 from __future__ import annotations
 
@@ -25,6 +25,16 @@ async def set_object_lock(context: StoreContext, fields: AdminFields) -> Any:
     if default is None and not remove:
         default = default_retention(bucket)
     await context.buckets.set_object_lock(bucket.id, default)
+    return await bucket_json(context, bucket.id)
+
+
+async def set_max_retention(context: StoreContext, fields: AdminFields) -> Any:
+    bucket = existing_bucket(context, fields.text("bucketId"))
+    days, remove = fields.optional_number("days"), fields.flag("remove")
+    fields.end()
+    if remove == (days is not None):
+        raise bad_request("Give either `days` or `remove`.")
+    await context.buckets.set_max_retention(bucket.id, days)
     return await bucket_json(context, bucket.id)
 
 

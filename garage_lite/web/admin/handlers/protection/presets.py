@@ -17,6 +17,7 @@ from garage_lite.core.model.access.grants import Access, Grant
 from garage_lite.core.model.access.presets import (
     format_prefix,
     grants_of,
+    other_access,
     parse_prefix,
     rewrite,
     stored_text,
@@ -35,7 +36,13 @@ from garage_lite.core.model.object_lock.configuration import (
     default_retention,
 )
 from garage_lite.core.model.policy import PolicyDocument
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.model.vault import (
+    VAULT_RULE,
+    check_default,
+    former_locks,
+    is_vault,
+)
+from garage_lite.core.store.access import edited_policy
 from garage_lite.core.store.buckets import Setting
 from garage_lite.core.store.catalog.bucket_rows import stored_bucket
 from garage_lite.core.wire.features import Feature
@@ -47,8 +54,8 @@ from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, ba
 from garage_lite.web.admin.protocol.fields import AdminFields
 
 VAULT_DAYS: Final = 30
-VAULT_RULE: Final = "garage-lite-vault"
 _ABORT_DAYS: Final = 7
+_KEY_ID_EXAMPLE: Final = "GK" + "0" * 24
 _TRIES_MAX: Final = 10
 """Attempts to change a policy that other requests change at the same time."""
 
@@ -82,7 +89,13 @@ async def remove_preset(context: AdminContext, fields: AdminFields) -> Any:
 
     if not any(map(is_meant, grants_of(bucket))):
         where = "" if prefix is None else f" for {format_prefix(prefix)}"
-        raise bad_request(f"The key {key_id[:100]} has no preset{where} on this bucket.")
+        message = f"The key {key_id[:100]} has no preset{where} on this bucket."
+        if key_id in other_access(bucket):
+            message += (
+                " Other statements of the bucket policy give it access. Remove them with"
+                " `garage-lite bucket policy`."
+            )
+        raise bad_request(message)
     await _update(context, bucket.id, drop=is_meant)
     return await bucket_json(context, bucket.id)
 
@@ -101,8 +114,12 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
     if bucket is not None:
         # Object Lock can't be undone, so first check what the later steps could refuse.
         _vault_lifecycle(bucket, days)
-        await _policy(context, bucket, None, _drop_none)
+        check_default(bucket, retention)
         key = key or _vault_key(context, bucket)
+        await _authorize_changes(fields, bucket, retention, key)
+        _policy(
+            context, bucket, Grant(key.id if key else _KEY_ID_EXAMPLE, Access.VAULT), _drop_none
+        )
 
     steps = _Steps()
     if bucket is None:
@@ -125,6 +142,18 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
         "bucket": await bucket_json(context, bucket_id),
         "key": key_json(context, key, show_secret=is_new),
     }
+
+
+async def _authorize_changes(
+    fields: AdminFields, bucket: Bucket, retention: DefaultRetention, key: AccessKey | None
+) -> None:
+    """Require the scope of the operations that CreateVault would otherwise stand in for."""
+    if default_retention(bucket) not in (None, retention):
+        await fields.authorize("SetBucketObjectLock")
+    grants = [grant for grant in grants_of(bucket) if grant.access is Access.VAULT]
+    is_protected = is_vault(bucket) or grants or former_locks(bucket)
+    if is_protected and (key is None or Grant(key.id, Access.VAULT) not in grants):
+        await fields.authorize("AllowBucketKey")
 
 
 def _vault_retention(
@@ -182,7 +211,7 @@ async def _update(
     for tries_left in reversed(range(_TRIES_MAX)):
         # The catalog cache lacks changes that are not durable yet, so a retry from it would fail.
         bucket = stored_bucket(context.storage.tables.latest(), bucket_id)
-        settings: dict[Setting, Any] = {"policy": await _policy(context, bucket, add, drop)}
+        settings: dict[Setting, Any] = {"policy": _policy(context, bucket, add, drop)}
         if vault_days is not None:
             settings["lifecycle"] = _vault_lifecycle(bucket, vault_days)
         try:
@@ -193,12 +222,12 @@ async def _update(
                 raise
 
 
-async def _policy(
+def _policy(
     context: AdminContext, bucket: Bucket, add: Grant | None, drop: Callable[[Grant], bool]
 ) -> PolicyDocument | None:
-    """Return the validated policy after a change. The presets of deleted keys are left out."""
+    """Return the policy after a change. The presets of deleted keys are left out."""
     name = next((name for name, _ in bucket.aliases.items()), None)
-    if name is None:
+    if name is None and add is not None:
         raise bad_request(
             "A preset needs a bucket with a global alias. Add one with `garage-lite bucket alias`."
         )
@@ -206,13 +235,10 @@ async def _policy(
     def keep(grant: Grant) -> bool:
         return context.catalog.key(grant.key_id) is not None and not drop(grant)
 
-    text = rewrite(stored_text(bucket), name, keep, add)
-    if text is None:
-        return None
-    access = BucketAccess(context.buckets, context.catalog, context.features.require_storable)
+    if add is not None:
+        context.features.require_storable(Feature.ACCESS_CONTROL)
     try:
-        # Only a JSON string can hold a lone surrogate, and there its escape is valid.
-        return await access.check_policy(bucket, text.encode(errors="backslashreplace"))
+        return edited_policy(rewrite(stored_text(bucket), name or "*", keep, add))
     except MalformedPolicy as error:
         raise bad_request(f"The bucket's policy can't be updated: {error.message}") from error
 

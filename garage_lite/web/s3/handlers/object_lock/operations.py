@@ -14,10 +14,18 @@ from garage_lite.core.model.object_lock.configuration import (
     default_retention,
     is_lock_enabled,
 )
-from garage_lite.core.model.object_lock.retention import Retention, VersionLock, lock_of
+from garage_lite.core.model.object_lock.retention import Retention, VersionLock, parse_date
+from garage_lite.core.model.vault import (
+    check_max_retention,
+    check_not_weaker,
+    former_locks,
+    is_vault,
+)
 from garage_lite.core.store.objects.lock.changes import require_lock
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.lock_headers import HOLD_STATES, may_bypass, parse_date
+from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.auth.lock_headers import HOLD_STATES, check_limits, may_bypass
+from garage_lite.web.s3.handlers.access.objects import authorize_target
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
@@ -62,6 +70,8 @@ async def put_configuration(context: S3Context, request: S3Request) -> HttpRespo
         raise InvalidBucketState(
             "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
         )
+    if default is not None:
+        check_max_retention(request.bucket, default.period_ms)
     await context.buckets.set_object_lock(request.bucket.id, default)
     return HttpResponse()
 
@@ -106,7 +116,10 @@ async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
         retention = Retention(_mode(root), until_ms)
     elif root.text.strip():
         raise malformed_xml()
-    bypass = may_bypass(request)
+    bypass = may_bypass(request, await _authorize(context, request, VersionLock(retention)))
+    if is_vault(request.bucket) or former_locks(request.bucket):
+        shown, now_ms = (await _lock(context, request)).retention, context.clock.now_us() // 1000
+        check_not_weaker(shown, retention, now_ms, bypass=bypass)
     with _version_id(request) as version_id:
         await context.objects.set_retention(
             request.bucket, request.key, version_id, retention, bypass=bypass
@@ -128,16 +141,28 @@ async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse
     is_on = HOLD_STATES.get(text(root, "Status") or "")
     if is_on is None:
         raise malformed_xml()
+    await _authorize(context, request, VersionLock(legal_hold=is_on))
     with _version_id(request) as version_id:
         await context.objects.set_legal_hold(request.bucket, request.key, version_id, is_on)
     return HttpResponse()
+
+
+async def _authorize(context: S3Context, request: S3Request, lock: VersionLock) -> RequestFacts:
+    """Authorize the request again, now that the lock in its body is known."""
+    facts = RequestFacts(request)
+    facts.lock = lock
+    await authorize_target(context, facts)
+    check_limits(context, request, lock)
+    return facts
 
 
 async def _lock(context: S3Context, request: S3Request) -> VersionLock:
     with _version_id(request) as version_id:
         version = await context.objects.head(request.bucket.id, request.key, version_id)
     require_lock(request.bucket)
-    return lock_of(version.attributes)
+    return await context.objects.effective_lock(
+        request.bucket, request.key, version, is_current=version_id is None
+    )
 
 
 @contextmanager
