@@ -187,6 +187,18 @@ async def compaction_on_a_full_disk(world):
             world.files.capacity = 1 << 40
 
 
+async def merging(world):
+    for content in CONTENTS[2:5]:
+        async with world.running():
+            await world.put(content)
+    async with world.running() as store:
+        for pack in store.pack_sizes():
+            with world._may_fail():
+                async for _ in store.compaction.compact(pack, merge=True):
+                    pass
+        assert world.refused or store.rescan.unreadable or len(packs(world.files)) == 1
+
+
 async def rebalance(world):
     async with world.running():
         await world.put(*CONTENTS[:6])
@@ -230,6 +242,7 @@ WORKLOADS = (
     compaction,
     deletes_during_a_move,
     compaction_on_a_full_disk,
+    merging,
     rebalance,
     conversion,
     rescan,
