@@ -11,6 +11,7 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.actions import BEYOND_WRITE
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     BITS,
@@ -318,8 +319,12 @@ def authorize(context: S3Context, request: S3Request) -> None:
     key_id = request.verified.key.id
     request.bucket = bucket = context.directory.resolve(request.bucket_name, key_id)
     granted = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
-    # Without a policy, the permission includes all that a read or an ordinary write implies.
-    implies_more = not request.is_ordinary and right is _WRITE
+    # Without a policy, the permission includes all that a read and most writes imply.
+    implies_more = (
+        not request.is_ordinary
+        and right is _WRITE
+        and (request.form is not None or not BEYOND_WRITE.isdisjoint(request.headers))
+    )
     if not granted or bucket.policy.value is not None or implies_more:
         check_access(request, bucket, key_id, granted)
         if request.query and request.is_anonymous:

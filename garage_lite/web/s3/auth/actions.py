@@ -161,6 +161,8 @@ SOURCE_RULES: Final[dict[str, tuple[Rule, ...]]] = {
     ),
     "UploadPartCopy": (Rule(GET_OBJECT),),
 }
+BEYOND_WRITE: Final = frozenset(["if-match", "if-none-match", "x-amz-acl", _LEGAL_HOLD])
+"""The headers that imply an action which the write permission does not include."""
 ACTIONS: Final = {name: rules[0].action for name, rules in RULES.items()}
 """The own action of each operation."""
 

@@ -275,6 +275,16 @@ async def test_some_actions_only_must_not_be_denied(locked, action, case):
     assert action.encode() in (await case.send(w)).body
 
 
+async def test_without_a_policy_a_write_needs_the_permissions_of_its_actions(locked):
+    w = locked
+    await w.set_ownership("ObjectWriter")
+    await w.buckets.allow(w.bucket_id, w.guest.id, Permission.WRITE)
+    included = {"PutObject", "PutObjectTagging", "PutObjectRetention"}
+    included |= {"DeleteObject", "PutObjectVersionTagging", "DeleteObjectVersionTagging"}
+    for case in CASES:
+        assert is_refused(await case.send(w)) != included.issuperset(case.needs.split()), case
+
+
 async def test_a_write_only_key_cannot_test_an_etag(w):
     await w.buckets.allow(w.bucket_id, w.guest.id, Permission.WRITE)
     for etag in (ETAG, '"wrong"', f"*, {ETAG}"):
