@@ -46,6 +46,32 @@ def test_compliance_mode_must_be_confirmed(page, node, client):
     expect(page.get_by_text("only if the application asks")).to_be_visible()
     assert info()["objectLock"] == {"defaultRetention": None}
 
+    for days, shown in (("90", "for at most 90 days"), ("", "no limit on how long")):
+        page.get_by_role("button", name="Set a maximum retention").click()
+        dialog.get_by_label("Maximum in days").fill(days)
+        dialog.get_by_role("button", name="Save").click()
+        expect(page.get_by_text(shown)).to_be_visible()
+        assert str(info().get("maxRetentionDays", "")) == days
+
+
+def test_a_vault_shows_its_former_days_and_the_keys_of_its_policy(page, node, client):
+    info = visit(page, node, client, "safe", "access")
+    for days in (9, 2):
+        request = {"globalAlias": "safe", "mode": "compliance", "days": days}
+        key = client.ask("POST", "/v2/CreateVault", request)["key"]["accessKeyId"]
+    allow = {"Effect": "Allow", "Principal": {"AWS": key}, "Action": "s3:GetObject"}
+    page.get_by_role("button", name="Edit the policy").click()
+    text = json.dumps({"Statement": allow | {"Resource": "arn:aws:s3:::safe/*"}})
+    page.get_by_label("Policy as JSON").fill(text)
+    page.get_by_role("dialog").get_by_role("button", name="Save").click()
+    expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
+    page.goto(f"{node.url}/#/buckets/{info()['id']}/settings")
+    expect(page.get_by_text("This bucket is a vault")).to_be_visible()
+    expect(page.get_by_text("earlier setting of 9 days")).to_be_visible()
+    page.goto(f"{node.url}/#/keys/{key}")
+    expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
+    client.ask("POST", "/v2/DeleteKey", id=key)
+
 
 def test_presets(watched, node, client):
     page, seen = watched

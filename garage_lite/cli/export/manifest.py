@@ -19,6 +19,7 @@ from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DO
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
 from garage_lite.core.model.tags import from_attributes, from_document
+from garage_lite.core.model.vault import MAX_RETENTION, is_vault
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
 from garage_lite.web.admin.protocol.fields import format_date
@@ -145,4 +146,6 @@ def _settings(bucket: Bucket) -> Record:
         "acl": bucket.acl.value,
         **access_documents(bucket),
         "objectLock": bucket.documents.get(LOCK_DOCUMENT),
+        "vault": is_vault(bucket),
+        "maxRetentionDays": bucket.documents.get(MAX_RETENTION),
     }

@@ -65,6 +65,7 @@ def test_a_bucket_arrives_with_its_settings_keys_and_names(nodes, monkeypatch):
         source.cli("bucket", "alias", "photos", "pictures")
         source.cli("bucket", "alias", "--local", "reader", "photos", "mine")
         source.cli("bucket", "set-quotas", "photos", "--max-objects", "1")
+        source.cli("bucket", "max-retention", "photos", "--years", "1")
         monkeypatch.setenv("SOURCE_ACCESS_KEY_ID", owner.access_key)
         monkeypatch.setenv("SOURCE_SECRET_ACCESS_KEY", owner.secret_key)
         monkeypatch.setenv("SOURCE_ADMIN_TOKEN", "admin-token-of-a-test")
@@ -77,6 +78,7 @@ def test_a_bucket_arrives_with_its_settings_keys_and_names(nodes, monkeypatch):
         for name in settings:
             wanted, found = (getattr(s3, f"get_{name}")(Bucket="photos") for s3 in (theirs, ours))
             assert found | {"ResponseMetadata": 0} == wanted | {"ResponseMetadata": 0}, name
+        assert "366 days" in node.cli("bucket", "max-retention", "photos")
         head = ours.head_object(Bucket="pictures", Key="open")
         assert head["ServerSideEncryption"] == "AES256" and "ObjectLockMode" not in head
         assert reading.get_object(Bucket="mine", Key="open")["Body"].read() == b"content"

@@ -28,6 +28,7 @@ from garage_lite.web.transfer.takeover.notes import Kind, Notes
 VERSIONING: Final = "versioning"
 OBJECT_LOCK: Final = "Object Lock"
 RETENTION: Final = "default retention"
+MAX_RETENTION: Final = "maximum retention"
 ENCRYPTION: Final = "default encryption"
 CORS: Final = "CORS rules"
 TAGS: Final = "bucket tags"

@@ -50,6 +50,7 @@ class BucketInfo(NamedTuple):
     quotas: list[int | None] | None
     website: tuple[str, str | None] | None
     """The index document and the error document."""
+    max_retention_days: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +205,8 @@ def _bucket_info(info: Any) -> BucketInfo:
         config = info["websiteConfig"]
         error = config.get("errorDocument")
         website = _text(config["indexDocument"]), _text(error) if error else None
-    return BucketInfo(permissions, None if quotas == [None, None] else quotas, website)
+    max_days = _quota(info.get("maxRetentionDays"))
+    return BucketInfo(permissions, None if quotas == [None, None] else quotas, website, max_days)
 
 
 def _key_info(info: Any) -> KeyInfo:

@@ -22,6 +22,7 @@ from garage_lite.core.model.access.settings import (
     public_access,
 )
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.vault import MAX_RETENTION
 from garage_lite.core.model.website import WebsiteDocument
 from garage_lite.core.model.website import check as check_website
 from garage_lite.core.store.access import BucketAccess
@@ -143,8 +144,15 @@ class BucketTakeover:
         await self._save()
         await self._take(names.QUOTAS)
         waits = None if complete else _INCOMPLETE
+        # The default retention must stay within the maximum at each step.
+        limit = self._writer.bucket.documents.get(MAX_RETENTION)
+        rises = limit is not None and (self._wanted.get(names.MAX_RETENTION) or limit) >= limit
+        if rises:
+            await self._take(names.MAX_RETENTION)
         if self._writer.has(names.OBJECT_LOCK, True):
             await self._take(names.RETENTION, waits)
+        if not rises:
+            await self._take(names.MAX_RETENTION)
         versioning = self._wanted.get(names.VERSIONING)
         if names.VERSIONING not in self._wanted or (
             versioning and not self._writer.has(names.VERSIONING, versioning)
@@ -242,6 +250,7 @@ class BucketTakeover:
         info = await garage.admin.bucket(source.id)
         self._source.is_garage = True
         self._wanted[names.QUOTAS] = info.quotas
+        self._wanted[names.MAX_RETENTION] = info.max_retention_days
         if names.WEBSITE not in self._wanted:
             self._want_website(info)
         permissions: dict[str, int | None] = dict.fromkeys(

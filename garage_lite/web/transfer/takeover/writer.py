@@ -26,6 +26,7 @@ from garage_lite.core.model.access import settings as access_settings
 from garage_lite.core.model.access.settings import Block, Ownership
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.object_lock import configuration as lock
+from garage_lite.core.model.vault import MAX_RETENTION
 from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.buckets import Setting
 from garage_lite.core.store.objects import sse_s3
@@ -47,6 +48,7 @@ _FIELDS: Final[Mapping[str, Setting]] = {
 }
 _DOCUMENTS: Final = {
     names.ENCRYPTION: sse_s3.DOCUMENT,
+    names.MAX_RETENTION: MAX_RETENTION,
     names.BLOCK: access_settings.PUBLIC_ACCESS_BLOCK,
     names.OWNERSHIP: access_settings.OWNERSHIP,
 }
@@ -186,6 +188,8 @@ class SettingsWriter:
             await self._buckets.set_versioning(bucket.id, Versioning(value))
         elif name == names.OBJECT_LOCK:
             await self._buckets.set_object_lock(bucket.id, None)
+        elif name == names.MAX_RETENTION:
+            await self._buckets.set_max_retention(bucket.id, value)
         elif name == names.RETENTION:
             default = value and lock.DefaultRetention(
                 lock.LockMode(value["mode"]), value.get("days"), value.get("years")

@@ -78,7 +78,8 @@ function BucketChoice() {
 }
 
 function bucketNames(key) {
-  const names = [...new Set([...key.buckets.map(keyBucketName), ...(key.presets ?? []).map((preset) => preset.bucketName)])];
+  const byPolicy = [...(key.presets ?? []), ...(key.policyBuckets ?? [])];
+  const names = [...new Set([...key.buckets.map(keyBucketName), ...byPolicy.map((each) => each.bucketName)])];
   return names.slice(0, 3).join(", ") + (names.length > 3 ? " …" : "");
 }
 

@@ -10,6 +10,10 @@ const PRESETS = { read: "presets.reads", "read-write": "presets.writes", vault: 
 /** Say what a preset lets its key do. */
 export const describePreset = ({ access, prefix }) => t(PRESETS[access], { prefix: sanitizeName(prefix ?? "") });
 
+/** Say what other statements of a bucket policy let a key do. */
+export const describePolicyAccess = ({ access }) =>
+  t("presets.by_policy", { kinds: access.map((kind) => t(`presets.kind_${kind.replace("-", "_")}`)).join(", ") });
+
 /** Create an access key that can read and write the bucket. */
 export async function newKeyFor(bucketId, name) {
   const key = await change("CreateKey", { name });

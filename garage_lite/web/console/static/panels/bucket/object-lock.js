@@ -1,18 +1,23 @@
-// A bucket's Object Lock: enabling it, and the default retention of new versions.
+// A bucket's Object Lock: enabling it, the default retention of new versions, and the maximum.
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
-import { t } from "../../texts.js";
+import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const MODES = ["GOVERNANCE", "COMPLIANCE"];
 
-function describe(lock) {
+function describe({ objectLock: lock, vault }) {
   if (!lock) return t("lock.off");
   const retention = lock.defaultRetention;
   if (!retention) return t("lock.no_default");
   const mode = t(`lock.${retention.mode.toLowerCase()}`);
-  return t(retention.years ? "lock.for_years" : "lock.for_days", { n: retention.years ?? retention.days, mode });
+  const text = t(retention.years ? "lock.for_years" : "lock.for_days", { n: retention.years ?? retention.days, mode });
+  return vault ? `${text} ${t("lock.vault")}` : text;
+}
+
+function describeMaximum({ maxRetentionDays: days, vault }) {
+  return days ? t("lock.max_days", { n: days }) : t(vault ? "lock.max_vault" : "lock.max_none");
 }
 
 /** Radio buttons for the retention mode. Compliance mode must be confirmed before the form is sent. */
@@ -29,7 +34,12 @@ export function ModeChoice({ mode, setMode, modes = MODES }) {
 
 export function ObjectLock({ bucket, reload }) {
   const [editing, setEditing] = useState(false);
+  const [limiting, setLimiting] = useState(false);
   const lock = bucket.objectLock;
+  const limit = async ({ days }) => {
+    await change("SetBucketMaxRetention", { bucketId: bucket.id, ...(days ? { days: Number(days) } : { remove: true }) });
+    await reload();
+  };
   const submit = async ({ mode, count, unit }) => {
     const wanted = mode === "NONE" ? { removeDefaultRetention: true } : { defaultRetention: { mode, [unit]: Number(count) } };
     await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted });
@@ -37,19 +47,25 @@ export function ObjectLock({ bucket, reload }) {
   };
   return html`
     <section class="card stack"><div><h2>${t("lock.title")}</h2><p class="hint">${t("lock.hint")}</p></div>
-      <p>${describe(lock)}</p>
-      <div class="actions"><button class="button" onClick=${() => setEditing(true)}>${t(lock ? "lock.change" : "lock.enable")}</button></div>
-      ${editing && html`<${LockDialog} lock=${lock} close=${() => setEditing(false)} submit=${submit} />`}
+      <p>${describe(bucket)}</p>
+      ${bucket.formerVaultPeriods?.map(({ days, until }) => html`<p key=${until}>${t("lock.former", { n: days, date: dateTime(until) })}</p>`)}
+      <p>${describeMaximum(bucket)}</p>
+      <div class="actions"><button class="button" onClick=${() => setEditing(true)}>${t(lock ? "lock.change" : "lock.enable")}</button>
+        <button class="button" onClick=${() => setLimiting(true)}>${t("lock.max")}</button></div>
+      ${limiting && html`<${FormDialog} title=${t("lock.max")} action=${t("save")} close=${() => setLimiting(false)} submit=${limit}>
+        <${Field} label=${t("lock.max_label")} hint=${t("lock.max_hint")} name="days" type="number" min="1" step="1" autofocus
+          defaultValue=${bucket.maxRetentionDays} /><//>`}
+      ${editing && html`<${LockDialog} lock=${lock} vault=${bucket.vault} close=${() => setEditing(false)} submit=${submit} />`}
     </section>`;
 }
 
-function LockDialog({ lock, close, submit }) {
+function LockDialog({ lock, vault, close, submit }) {
   const before = lock?.defaultRetention;
   const [mode, setMode] = useState(before?.mode ?? (lock ? "NONE" : "GOVERNANCE"));
   const [unit, setUnit] = useState(before?.years ? "years" : "days");
   return html`
     <${FormDialog} title=${t(lock ? "lock.change" : "lock.enable")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
-      <p>${t(lock ? "lock.change_hint" : "lock.enable_hint")}</p>
+      <p>${t(vault ? "lock.vault_change_hint" : lock ? "lock.change_hint" : "lock.enable_hint")}</p>
       <${ModeChoice} mode=${mode} setMode=${setMode} modes=${[...MODES, "NONE"]} />
       ${mode !== "NONE" && html`<div class="grid">
         <${Field} label=${t("lock.period")} name="count" type="number" min="1" step="1" required defaultValue=${before?.years ?? before?.days ?? 30} />

@@ -2,7 +2,7 @@
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { NewKey, describePreset } from "../../parts/key.js";
+import { NewKey, describePolicyAccess, describePreset } from "../../parts/key.js";
 import { Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
@@ -39,6 +39,8 @@ export function Presets({ bucket, keys, reload }) {
           ${isExtended(grant) && html` <${Tag} kind="warn">${t("presets.extended")}<//>`}</span>
         <button class="button quiet small" aria-label=${t("presets.remove", { name: grant.name })} title=${t("remove")}
           onClick=${() => setRemoving(grant)}><${Icon} name="close" /></button></li>`)}</ul>`}
+      ${bucket.policyKeys && html`<ul class="names">${bucket.policyKeys.map((key) => html`<li key=${key.accessKeyId}>
+        <span><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a> ${describePolicyAccess(key)}</span></li>`)}</ul>`}
       <div class="actions">
         <button class="button" disabled=${!named} onClick=${() => setForm(() => PrefixDialog)}>${t("presets.prefix")}</button>
         <button class="button" disabled=${!named} onClick=${() => setForm(() => VaultDialog)}>${t("presets.vault")}</button></div>

@@ -2,7 +2,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { KeyDetails, describePreset } from "../../parts/key.js";
+import { KeyDetails, describePolicyAccess, describePreset } from "../../parts/key.js";
 import { QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
@@ -29,11 +29,13 @@ export function Key({ id }) {
       <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div>${expiry(key)}</div></header>
       <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyDetails} made=${key} /></section>
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
-        ${key.buckets.length || key.presets ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
+        ${key.buckets.length || key.presets || key.policyBuckets ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
           <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>
           <span class="soft">${RIGHTS.filter((right) => bucket.permissions[right]).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}
           ${key.presets?.map((preset) => html`<li key=${`${preset.bucketId} ${preset.prefix}`}>
-            <a href=${to("buckets", preset.bucketId, "access")}>${preset.bucketName}</a><span class="soft">${describePreset(preset)}</span></li>`)}</ul>`
+            <a href=${to("buckets", preset.bucketId, "access")}>${preset.bucketName}</a><span class="soft">${describePreset(preset)}</span></li>`)}
+          ${key.policyBuckets?.map((each) => html`<li key=${`policy ${each.bucketId}`}>
+            <a href=${to("buckets", each.bucketId, "access")}>${each.bucketName}</a><span class="soft">${describePolicyAccess(each)}</span></li>`)}</ul>`
           : html`<p class="soft">${t("keys.no_bucket")}</p><p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}
         <label class="check"><input type="checkbox" checked=${key.permissions.createBucket}
           onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
