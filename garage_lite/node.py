@@ -26,6 +26,7 @@ from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.flush import BucketFlush
+from garage_lite.core.cluster.sync.losses import LOSS_FACT, LossTracker
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
@@ -42,6 +43,7 @@ from garage_lite.core.disk.block.directories import reclaim_directories
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.high_water import is_snapshot
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
@@ -49,7 +51,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
-from garage_lite.core.ids import NodeId
+from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.layout.takeover import is_alone, taken_over
@@ -77,6 +79,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.format_upgrade import upgrading_format
+from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers
@@ -159,13 +162,10 @@ async def running_node(
     """
     clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
-        metadata = await _open_metadata(config, platform, log_file_bytes)
-        stop.push_async_callback(metadata.close)
+        metadata, replica, state, marks = await _open_store(stop, config, platform, log_file_bytes)
         losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_us() // 1000)
-        replica = Replica(metadata)
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
-        state = NodeState(replica, clock)
         await _claim_metadata(replica, state, key, config.metadata_dir, clock)
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
@@ -184,6 +184,8 @@ async def running_node(
             upgrading_format(metadata, block_files.enable_packs, platform.update_final)
         )
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
+        tracker = LossTracker(losses, metadata, state, layout, recovering, clock)
+        _connect_losses(tracker, block_files.space, layout, peers)
         gossip = LayoutGossip(layout, cluster)
         tables = build_tables(
             replica, layout, cluster, clock, entropy, recovering, gossip.exchange_with
@@ -191,7 +193,7 @@ async def running_node(
         stop_last.push_async_callback(tables.close)
         k2v = K2v(replica, tables, layout, cluster, recovering, clock, entropy)
         stop.push_async_callback(k2v.stop)
-        store = _block_store(replica, tables, block_files, clock, layout, recovering)
+        store = _block_store(replica, tables, block_files, clock, layout, recovering, tracker)
         blocks = BlockCoordinator(store, cluster, layout)
         stop.push_async_callback(blocks.close)
         sync = AntiEntropy.make(
@@ -199,7 +201,7 @@ async def running_node(
         )
         stop.push_async_callback(sync.stop)
         yield await _start_services(
-            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, losses
+            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, marks
         )
 
 
@@ -214,7 +216,8 @@ async def _start_services(
     sync: AntiEntropy,
     gossip: LayoutGossip,
     features: FeatureGate,
-    losses: LossRecord,
+    losses: LossTracker,
+    marks: HighWaterMarks,
 ) -> Node:
     """Create the layers above replication, then start the workers and connect to the peers."""
     clock, entropy = platform.clock, platform.entropy
@@ -230,9 +233,10 @@ async def _start_services(
     )
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
-    background = _background(config, platform, storage, sync, state, layout)
+    background = _background(config, platform, storage, sync, state, losses, marks)
     replicas = BucketFlush(sync, features)
     await sync.start()
+    await _start_losses(stop, config, platform, losses, marks, blocks.store.files)
     lifecycle = _add_timed_workers(
         background, config, platform, metadata, storage, directory, state
     )
@@ -247,7 +251,7 @@ async def _start_services(
         platform=platform,
         cluster=sync.cluster,
         metadata=metadata,
-        losses=losses,
+        losses=losses.record,
         tables=tables,
         state=state,
         storage=storage,
@@ -372,10 +376,14 @@ def _block_store(
     clock: Clock,
     layout: ClusterLayout,
     recovering: RecoveryTracker,
+    losses: LossTracker,
 ) -> BlockStore:
+    def complete(block: BlockHash) -> bool:
+        return recovering.knows_references(block) and losses.allows_deletion(block, store.entry)
+
     locks, leases = BlockLocks(), BlockLeases()
-    owns, complete = layout.owns_block, recovering.knows_references
-    return BlockStore(replica, tables, files, clock, locks, leases, owns, complete)
+    store = BlockStore(replica, tables, files, clock, locks, leases, layout.owns_block, complete)
+    return store
 
 
 def _background(
@@ -384,7 +392,8 @@ def _background(
     storage: Storage,
     sync: AntiEntropy,
     state: NodeState,
-    layout: ClusterLayout,
+    losses: LossTracker,
+    marks: HighWaterMarks,
 ) -> Workers:
     return Workers(
         storage.blocks.store,
@@ -393,7 +402,9 @@ def _background(
         state,
         storage.node,
         storage.boot,
-        layout=layout,
+        layout=sync.layout,
+        losses=losses,
+        marks=marks,
         scrub=not config.disable_scrub,
         minute_of_day=platform.minute_of_day,
     )
@@ -432,9 +443,49 @@ def _add_timed_workers(
     worker = LifecycleWorker(
         store, directory, state, calendar, platform.clock, platform.cluster_time_us or own_time_us
     )
-    background.runner.add(worker)
+    background.runner.add(worker, paused_while=background.losses.tracker.is_any_in_doubt)
     background.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     return worker
+
+
+async def _open_store(
+    stop: contextlib.AsyncExitStack, config: Config, platform: Platform, log_file_bytes: int
+) -> tuple[MetadataStore, Replica, NodeState, HighWaterMarks]:
+    """Open the metadata, and find out whether the node has run with newer metadata."""
+    files, directory = platform.files, config.metadata_dir
+    was_snapshot = is_snapshot(files, f"{directory}/{METALOG}", log_file_bytes)
+    metadata = await _open_metadata(config, platform, log_file_bytes)
+    marks = HighWaterMarks(files, directory, config.data_dir, metadata)
+    stop.push_async_callback(marks.stopped)
+    stop.push_async_callback(metadata.close)
+    replica = Replica(metadata)
+    state = NodeState(replica, platform.clock)
+    await marks.check(PackIndex(replica, platform.clock), state, was_snapshot=was_snapshot)
+    return metadata, replica, state, marks
+
+
+def _connect_losses(
+    losses: LossTracker, space: StorageSpace, layout: ClusterLayout, peers: Peers
+) -> None:
+    space.has_loss = lambda: losses.record.has_metadata_loss
+    if isinstance(peers, Mesh):
+        peers.publish_fact(LOSS_FACT, lambda: losses.has_lost_rows)
+        losses.peer_has_lost_rows = lambda: any(
+            peers.facts_of(node).get(LOSS_FACT) is True for node in layout.lookup.nodes
+        )
+
+
+async def _start_losses(
+    stop: contextlib.AsyncExitStack,
+    config: Config,
+    platform: Platform,
+    losses: LossTracker,
+    marks: HighWaterMarks,
+    blocks: BlockFiles,
+) -> None:
+    was_repaired = platform.files.exists(f"{config.metadata_dir}/{METALOG}/damaged")
+    await losses.start(marks.older, was_repaired=was_repaired)
+    await stop.enter_async_context(marks.running(losses.record, blocks.counts))
 
 
 async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int) -> MetadataStore:

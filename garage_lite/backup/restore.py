@@ -41,6 +41,8 @@ from garage_lite.core.disk.block.directories import (
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.writes import BlockWrite
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.high_water import forget_marks
+from garage_lite.core.disk.losses import LOSSES_NAME
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
@@ -281,6 +283,9 @@ class _Target:
         lines = {*earlier.splitlines(keepends=True), *map(_marker_line, self._data_paths)}
         replace_whole(files, plan.metadata_dir, RESTORE_MARKER, b"".join(sorted(lines)))
         self._make_directory(self.metalog)
+        if files.exists(f"{plan.metadata_dir}/{LOSSES_NAME}"):  # they were another store's
+            files.remove(f"{plan.metadata_dir}/{LOSSES_NAME}")
+        forget_marks(files, [plan.metadata_dir, *self._data_paths])
         for name in files.names(self.metalog):
             if not name.endswith("/"):
                 files.remove(f"{self.metalog}/{name}")

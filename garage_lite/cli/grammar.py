@@ -12,6 +12,7 @@ from garage_lite.cli.access_grammar import ACCESS
 from garage_lite.cli.domain_grammar import DOMAIN
 from garage_lite.cli.encryption_grammar import ENCRYPTION
 from garage_lite.cli.import_grammar import IMPORTS
+from garage_lite.cli.loss_grammar import LOSSES
 from garage_lite.cli.mirror_grammar import MIRRORS
 from garage_lite.cli.notification_grammar import NOTIFICATIONS
 from garage_lite.cli.protection_grammar import PROTECTION
@@ -564,6 +565,7 @@ _NODE_COMMANDS: Final = (
         Positional("HASH", "Block hashes", many=True),
         run="remote.blocks:block_purge",
     ),
+    *LOSSES,
     command(
         "meta snapshot",
         "Take a snapshot of the metadata",

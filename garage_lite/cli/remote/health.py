@@ -13,7 +13,7 @@ from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.web.admin.handlers.durability import zone_warning_text
-from garage_lite.web.admin.health.messages import notice_text, sentence_of
+from garage_lite.web.admin.health.messages import notice_text, objects_text, sentence_of
 from garage_lite.web.i18n import translate
 
 LANGUAGE = "en"
@@ -25,7 +25,7 @@ async def events(context: Context, api: Api) -> None:
         print("No events have been recorded. For the current state, run `garage-lite troubles`.")
         return
     rows: list[Row] = [("When", "What")]
-    rows += [(format_time(each["at"]), _sentence(each)) for each in found]
+    rows += [(format_time(each["at"]), _with_objects(each)) for each in found]
     print_table(rows)
 
 
@@ -48,7 +48,7 @@ async def troubles(context: Context, api: Api) -> int:
             f"{'works' if safety['writable'] else fails}.\n"
         )
     paragraphs = [
-        "\n".join([_sentence({**each, "turn": "begun"}), *map(_advice, each["actions"])])
+        "\n".join([*_description(each), *map(_advice, each["actions"])])
         for each in found["troubles"]
     ]
     print("\n\n".join([*paragraphs, *remarks]))
@@ -78,6 +78,20 @@ def _remarks(found: dict[str, Any]) -> list[str]:
 def _sentence(event: dict[str, Any]) -> str:
     about = HealthCondition(ConditionKind(event["kind"]), event["node"], event["detail"])
     return printable(sentence_of(HealthEvent(0, Transition(event["turn"]), about), LANGUAGE))
+
+
+def _with_objects(event: dict[str, Any]) -> str:
+    named = "" if event["turn"] == "ended" else objects_text(event["detail"], LANGUAGE)
+    return f"{_sentence(event)} {named}".rstrip()
+
+
+def _description(problem: dict[str, Any]) -> list[str]:
+    """Return the problem's sentence and, for a loss, what it means for which objects."""
+    lines = [_sentence({**problem, "turn": "begun"})]
+    if "loss" in problem["detail"]:
+        lines.append(translate(LANGUAGE, f"alert.{problem['kind']}.safe"))
+        lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
+    return lines
 
 
 def _advice(action: dict[str, Any]) -> str:

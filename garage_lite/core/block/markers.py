@@ -26,6 +26,8 @@ from garage_lite.core.errors import DataDirError
 
 TAG = 1
 MARKER_NAME: Final = "garage-lite-marker"
+POSITION_NAME: Final = "garage-lite-position"
+"""The file beside the marker that `core/disk/high_water.py` describes."""
 FILES_FORMAT: Final = 1
 """A directory with one file per block."""
 FORMAT: Final = 2

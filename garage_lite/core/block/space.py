@@ -38,15 +38,18 @@ def is_worth_compacting(deleted_count: int, metadata_bytes: int) -> bool:
     return deleted_count > 0 and 64 * deleted_count * PAGE_BYTES >= metadata_bytes
 
 
-def advice(*, freeing: bool, old_nodes: bool) -> str:
+def advice(*, freeing: bool, old_nodes: bool, has_loss: bool = False) -> str:
     """Return the sentences that tell a refused client how and when space comes back.
 
     `freeing` means that deleted data is waiting to be removed. `old_nodes` means that some node
-    cannot report its reads, so that the data must be kept for the usual time.
+    cannot report its reads, so that the data must be kept for the usual time. `has_loss` means
+    that blocks are kept for an unaccepted loss.
     """
     when = "ten minutes (a node runs an older version)" if old_nodes else "a minute"
     start = "Space will be freed shortly" if freeing else "Reads and deletes still work"
     return (
         f"{start}: the space of deleted objects is usable within {when},"
         " unless a copy, a download or a backup still needs them."
+    ) + has_loss * (
+        " More space may be kept until the owner accepts a loss: see `garage-lite loss list`."
     )

@@ -70,7 +70,8 @@ def _read(files: Files, metadata_dir: str, now_ms: int) -> _Stored:
         except (OSError, StorageFailed) as error:
             problem = f"{path} can't be read: {error}"
     if not copies:
-        return _Stored(0, (Loss(LossKind.UNREADABLE_RECORD, now_ms, (problem,)),), _OFFSETS)
+        unknown = Loss(LossKind.UNREADABLE_RECORD, now_ms, (problem,), is_final=True)
+        return _Stored(0, (unknown,), _OFFSETS)
     newest = max(copies.values(), key=lambda copy: copy[0])
     return _Stored(*newest, tuple(at for at in _OFFSETS if copies.get(at) != newest))
 

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final
 
+from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind
+
 AWAY_SECONDS: Final = 300
 """Time after which a node counts as down. A node or a router restarts faster than this."""
 LOW_PERCENT: Final = 10
@@ -27,6 +29,8 @@ NOTIFICATION_LAG_SECONDS: Final = 300
 """Age of a queued event notification that raises a condition."""
 SKEW_SECONDS: Final = 60
 """Clock skew that raises a condition, well below the 15 minutes at which S3 rejects requests."""
+OBJECTS_SHOWN_MAX: Final = 50
+"""Number of names in the condition of a loss. ListLosses has more."""
 
 
 class ConditionKind(Enum):
@@ -34,6 +38,13 @@ class ConditionKind(Enum):
     DISK_FAILED = "disk_failed"
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
+    METADATA_RECOVERED = "metadata_recovered"
+    """The peers have restored all metadata that the node had lost."""
+    METADATA_OLDER = "metadata_older"
+    WAL_DAMAGED = "wal_damaged"
+    ROWS_LOST = "rows_lost"
+    LOSS_RECORD_DAMAGED = "loss_record_damaged"
+    BAD_DATA_REPAIRED = "bad_data_repaired"
     DISK_LOW = "disk_low"
     DISK_FULL = "disk_full"
     LIMIT_NEAR = "limit_near"
@@ -58,7 +69,13 @@ class ConditionKind(Enum):
     CLUSTER_KEY_FILE = "cluster_key_file"
 
 
-MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED, ConditionKind.NOTIFICATIONS_DROPPED})
+MOMENTARY: Final = frozenset(
+    {
+        ConditionKind.BLOCKS_DAMAGED,
+        ConditionKind.METADATA_RECOVERED,
+        ConditionKind.NOTIFICATIONS_DROPPED,
+    }
+)
 """Kinds that are reported as single events and have no duration."""
 REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
@@ -75,7 +92,18 @@ FAILS_WRITES: Final = frozenset(
         ConditionKind.METADATA_FAILED,
     }
 )
-"""Kinds with which writes to a node can fail."""
+"""Kinds with which writes to a node can always fail. See `HealthCondition.fails_writes`."""
+_KIND_OF_LOSS: Final = {
+    LossKind.DAMAGED_WAL: ConditionKind.WAL_DAMAGED,
+    LossKind.DAMAGED_METADATA: ConditionKind.METADATA_DAMAGED,
+    LossKind.ROWS_LOST: ConditionKind.ROWS_LOST,
+    LossKind.OLDER_METADATA: ConditionKind.METADATA_OLDER,
+    LossKind.MISSING_BLOCKS: ConditionKind.BLOCKS_MISSING,
+    LossKind.UNREADABLE_RECORD: ConditionKind.LOSS_RECORD_DAMAGED,
+    LossKind.REPAIRED: ConditionKind.BAD_DATA_REPAIRED,
+}
+REFUSES_WRITES: Final = "refusesWrites"
+"""The detail that says whether a full disk or a wrong clock makes the node refuse writes now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +116,22 @@ class HealthCondition:
 
     @property
     def key(self) -> str:
-        """Identifies the condition. Each certificate has its own, so that none hides another."""
-        certificate = f":{self.detail['certificate']}" if "certificate" in self.detail else ""
-        return f"{self.kind.value}:{self.node}{certificate}"
+        """Identifies the condition. Each certificate and each recovery has its own."""
+        own = "".join(f":{self.detail[by]}" for by in ("certificate", "at") if by in self.detail)
+        return f"{self.kind.value}:{self.node}{own}"
+
+    @property
+    def fails_writes(self) -> bool:
+        """Whether writes to the node can fail."""
+        # An older release does not say so, and keeps the last 1 % of a disk free.
+        is_full = self.kind is ConditionKind.DISK_FULL and self.detail.get("percent", 0) <= 1
+        return self.kind in FAILS_WRITES or bool(self.detail.get(REFUSES_WRITES, is_full))
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether the node can't be called healthy."""
+        is_loss = self.detail.get("loss") not in (None, LossKind.REPAIRED.value)
+        return self.fails_writes or self.kind in LOSES_COPIES or is_loss
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,10 +180,18 @@ class Observations:
     """The nodes of the layout, including this one."""
     disks: tuple[DiskStatus, ...] = ()
     limit: LimitStatus | None = None
+    is_disk_full: bool = False
+    """Whether the node refuses writes because a disk has no room."""
     freeing_minutes: int = 0
     """If deleted data is about to be removed, the time within which its space comes back."""
     metadata_failed: str | None = None
     metadata_damaged: str | None = None
+    losses: tuple[Loss, ...] = ()
+    """The losses that the owner has yet to accept, and that no peer restores."""
+    kept_bytes: int | None = None
+    """The size of the blocks that are kept until then, if known."""
+    recovery: tuple[int, str] | None = None
+    """The time and the reason of a recent recovery from the peers."""
     skew_seconds: float = 0
     """How far this node's clock is ahead of the others'."""
     clock_holds_writes: bool = False
@@ -200,7 +249,11 @@ def conditions(
     `open_keys` are the keys of the conditions that are already active; these clear with hysteresis.
     `to_show` includes the conditions that only the reporter records.
     """
-    found = [*_local_conditions(observed, open_keys), *_key_conditions(observed)]
+    own = {each.key: each for each in _local_conditions(observed, open_keys)}
+    for each in _loss_conditions(observed):
+        live = own[each.key].detail if each.key in own else {}
+        own[each.key] = replace(each, detail=each.detail | live)
+    found = [*own.values(), *_key_conditions(observed)]
     if to_show or observed.is_reporter:
         found += _peer_conditions(observed, open_keys)
     return found
@@ -221,7 +274,9 @@ def _peer_conditions(
             yield off
         if seen.is_up and seen.clock_ahead_seconds is not None:
             detail = {"name": observed.name_of(seen.id), "seconds": round(seen.clock_ahead_seconds)}
-            yield HealthCondition(ConditionKind.CLOCK_WRONG, seen.id, detail)
+            yield HealthCondition(
+                ConditionKind.CLOCK_WRONG, seen.id, detail | {REFUSES_WRITES: True}
+            )
     for node in observed.blocking_nodes:
         detail = {"name": observed.name_of(node), "version": observed.layout_version}
         yield HealthCondition(ConditionKind.LAYOUT_STUCK, node, detail)
@@ -248,13 +303,15 @@ def _local_conditions(
     if read_only is not None:
         yield HealthCondition(ConditionKind.DISK_READ_ONLY, me, {**name, "path": read_only.path})
     freeing = {"freeingMinutes": observed.freeing_minutes} if observed.freeing_minutes else {}
+    if any(loss.kind in METADATA_KINDS for loss in observed.losses):
+        freeing["keepsBlocks"] = True
     for lacking in (_inode_conditions, _space_conditions, _limit_conditions):
         for condition in lacking(observed, name, open_keys):
             yield replace(condition, detail=condition.detail | freeing)
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
-        yield HealthCondition(
-            ConditionKind.CLOCK_WRONG, me, {**name, "seconds": round(observed.skew_seconds)}
-        )
+        holds = {REFUSES_WRITES: True} if observed.clock_holds_writes else {}
+        detail = {**name, "seconds": round(observed.skew_seconds), **holds}
+        yield HealthCondition(ConditionKind.CLOCK_WRONG, me, detail)
     if observed.backup_error is not None:
         detail = {**name, "reason": observed.backup_error}
         yield HealthCondition(ConditionKind.BACKUP_FAILED, me, detail)
@@ -280,6 +337,33 @@ def _local_conditions(
     all_up = all(seen.is_up for seen in observed.nodes)
     if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
+
+
+def loss_condition(loss: Loss, node: str, name: str) -> HealthCondition:
+    """Return the condition that reports a loss of the node with this hex id and display name."""
+    detail = {
+        "name": name,
+        "loss": loss.kind.value,
+        "reason": "; ".join(loss.details[:2]),
+        "objects": list(loss.objects[:OBJECTS_SHOWN_MAX]),
+        "objectCount": loss.object_count,
+        "since": loss.at_ms,
+    }
+    if loss.kind is LossKind.MISSING_BLOCKS:
+        detail["count"] = loss.block_count
+    return HealthCondition(_KIND_OF_LOSS[loss.kind], node, detail)
+
+
+def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
+    me, name = observed.me, observed.name_of(observed.me)
+    for loss in observed.losses:
+        condition = loss_condition(loss, me, name)
+        if loss.kind in METADATA_KINDS and observed.kept_bytes is not None:
+            condition.detail["keptBytes"] = observed.kept_bytes
+        yield condition
+    if observed.recovery is not None:
+        detail = {"name": name, "at": observed.recovery[0], "reason": observed.recovery[1]}
+        yield HealthCondition(ConditionKind.METADATA_RECOVERED, me, detail)
 
 
 def _notification_conditions(
@@ -346,9 +430,11 @@ def _space_conditions(
         (ConditionKind.DISK_FULL, FULL_PERCENT),
         (ConditionKind.DISK_LOW, LOW_PERCENT),
     ):
-        condition = HealthCondition(
-            kind, observed.me, {**name, "path": fullest.path, "percent": int(percent)}
-        )
-        if percent <= limit + (HYSTERESIS_PERCENT if condition.key in open_keys else 0):
+        detail = {**name, "path": fullest.path, "percent": int(percent)}
+        if kind is ConditionKind.DISK_FULL:
+            detail[REFUSES_WRITES] = observed.is_disk_full
+        condition = HealthCondition(kind, observed.me, detail)
+        limit += HYSTERESIS_PERCENT if condition.key in open_keys else 0
+        if observed.is_disk_full or percent <= limit:
             yield condition
             return

@@ -8,7 +8,7 @@ events.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final
 
@@ -24,6 +24,9 @@ EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
 REPEAT_INTERVAL_MS: Final = 24 * 3_600_000
 """A recurring momentary condition is reported at most once a day."""
+OBJECTS_MAX: Final = 3
+_NAME_CHARACTERS_MAX: Final = 120
+"""An event names few objects, because the whole log is one row."""
 
 
 class Transition(Enum):
@@ -81,13 +84,26 @@ def new_events(
             if _should_report(condition, events, now_ms):
                 found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
         elif condition.key not in opened and condition.kind not in seen.reported_by_peers:
-            found.append(HealthEvent(now_ms, Transition.BEGUN, condition))
+            found.append(HealthEvent(now_ms, Transition.BEGUN, _for_log(condition)))
     for key, event in opened.items():
         about_others = event.about.kind in REPORTER_KINDS
         is_mine = seen.is_reporter if about_others else event.about.node == seen.me
         if is_mine and key not in present:
             found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, event.about))
     return found
+
+
+def _for_log(condition: HealthCondition) -> HealthCondition:
+    """Return a condition with the names of fewer objects."""
+    detail = dict(condition.detail)
+    if "objects" in detail:
+        names = detail["objects"][:OBJECTS_MAX]
+        detail["objects"] = [_shortened(name) for name in names]
+    return replace(condition, detail=detail)
+
+
+def _shortened(name: str) -> str:
+    return name if len(name) <= _NAME_CHARACTERS_MAX else f"{name[:_NAME_CHARACTERS_MAX]}…"
 
 
 def _should_report(condition: HealthCondition, events: Sequence[HealthEvent], now_ms: int) -> bool:

@@ -3,7 +3,7 @@
 A node has at most one loss of each kind. A further loss of the same kind is merged into it.
 
     copy = checksum (16) | length (4) | [1, generation, [loss, ...]] | zeros up to COPY_BYTES
-    loss = [kind, time in ms, details, object names, object count, is final]
+    loss = [kind, time in ms, details, object names, object count, is final, block count]
 
 The checksum is the BLAKE3 hash of the payload. `core/disk/losses.py` stores two copies.
 """
@@ -65,6 +65,8 @@ class Loss:
     """The number of objects that are known to be affected, including those that are not listed."""
     is_final: bool = False
     """Whether the running node has found that no peer restores what was lost."""
+    block_count: int = 0
+    """The number of missing blocks, for MISSING_BLOCKS."""
 
 
 def unaccepted(losses: Iterable[Loss]) -> Loss | None:
@@ -83,6 +85,7 @@ def with_loss(losses: Sequence[Loss], new: Loss) -> tuple[Loss, ...]:
         objects=names[:OBJECTS_MAX],
         object_count=max(old.object_count, new.object_count, len(names)),
         is_final=old.is_final or new.is_final,
+        block_count=max(old.block_count, new.block_count),
     )
     if any(loss.kind is new.kind for loss in losses):
         return tuple(merged if loss.kind is new.kind else loss for loss in losses)
@@ -105,6 +108,7 @@ def encode_copy(generation: int, losses: Sequence[Loss]) -> bytes:
                 [*map(_storable, loss.objects[:most])],
                 loss.object_count,
                 loss.is_final,
+                loss.block_count,
             ]
             for loss in losses
         ]
@@ -130,6 +134,6 @@ def decode_copy(copy: bytes) -> tuple[int, tuple[Loss, ...]]:
     generation, rows, *_ = decode(payload, TAG)
     known = {kind.value: kind for kind in LossKind}  # a newer release may have more
     return generation, tuple(
-        Loss(known.get(kind, LossKind.UNREADABLE_RECORD), at, (*details,), (*names,), count, final)
-        for kind, at, details, names, count, final, *_ in rows
+        Loss(known.get(kind, LossKind.UNREADABLE_RECORD), at, (*details,), (*names,), *more[:3])
+        for kind, at, details, names, *more in rows
     )

@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.losses import LossKind
 
 
 class AdminCall(NamedTuple):
@@ -104,9 +105,29 @@ def problems_of(
 ) -> list[Problem]:
     """Return a problem with its remedies for each active condition, given with its start time."""
     return [
-        Problem(condition, since_ms, situation.safety, tuple(_actions(condition, situation)))
-        for condition, since_ms in open_now
+        Problem(each, since_ms, situation.safety, (*_actions(each, situation), *_after_loss(each)))
+        for each, since_ms in open_now
     ]
+
+
+def _after_loss(condition: HealthCondition) -> Iterator[RemedyAction]:
+    """Yield the ways to get lost objects back, and the action that accepts their loss."""
+    if condition.detail.get("keepsBlocks"):
+        yield RemedyAction("accept_for_space")
+    kind = condition.detail.get("loss")
+    if kind is None:
+        return
+    accept = (AdminCall("AcceptLosses", {"node": condition.node, "body": {"kinds": [kind]}}),)
+    if kind == LossKind.REPAIRED.value:
+        yield RemedyAction("check_disk")
+        yield RemedyAction("acknowledge", accept)
+        return
+    yield RemedyAction("recover_from_backup")
+    if kind == LossKind.MISSING_BLOCKS.value:
+        yield RemedyAction("accept_missing", accept, is_final=True)
+    else:
+        yield RemedyAction("upload_again")
+        yield RemedyAction("accept_loss", accept, is_final=True)
 
 
 def _actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:

@@ -10,6 +10,8 @@
     bucket_purge     removes what an access key wrote after a given time
     bucket_restore   restores a bucket to an earlier time
     format_upgrade   moves the store to the current data format once an update is final
+    losses           notices losses, and does what follows from them
+    high_water       records how far the metadata has come, to detect older metadata
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers and repairs
     block/           workers that maintain blocks

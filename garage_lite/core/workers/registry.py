@@ -9,6 +9,7 @@ from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -17,6 +18,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.convert import ConversionWorker
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
+from garage_lite.core.workers.block.lost_blocks import LostBlocks
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker, use_of
 from garage_lite.core.workers.block.packs import PackWorker
 from garage_lite.core.workers.block.presence import PresenceCheck
@@ -26,6 +28,8 @@ from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.block.snapshot_hold import SnapshotHold
 from garage_lite.core.workers.block.usage import LimitCompactionWorker, UsageWorker
+from garage_lite.core.workers.high_water import HighWaterMarks
+from garage_lite.core.workers.losses import LossWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import (
     PEER_BANDWIDTH,
@@ -56,13 +60,17 @@ class Workers:
         boot: bytes,
         *,
         layout: ClusterLayout,
+        losses: LossTracker,
+        marks: HighWaterMarks,
         scrub: bool,
         minute_of_day: Callable[[int], int],
     ) -> None:
         """`minute_of_day(now_us)` returns the local time, which bandwidth schedules use."""
         tables = store.tables
         self.store = store
+        self.marks = marks
         self._layout = layout
+        self._recovering = sync.recovering
         self.runner = WorkerRunner(store.clock)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
@@ -89,21 +97,38 @@ class Workers:
         self.drain = DrainWatch(store, layout)
         self.runner.add(self.drain)
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
-        self.runner.add(RefCheckWorker(store, layout, blocks.sender))
-        self._recovering = sync.recovering
+        in_doubt = losses.is_any_in_doubt
+        self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
         cascades = CascadeWorker(
             tables, store.leases, store.clock, sync.cluster.shortest_round_trip
         )
-        self.runner.add(cascades)
-        self.runner.add(TombstoneGcWorker(sync))
-        self.runner.add(AbandonedWriteWorker(tables, node, boot, store.clock))
+        self.runner.add(cascades, paused_while=self._recovering.may_have_stale_rows)
+        self.runner.add(TombstoneGcWorker(sync), paused_while=in_doubt)
+        abandoned = AbandonedWriteWorker(tables, node, boot, store.clock)
+        self.runner.add(abandoned, paused_while=lambda: in_doubt() or self._may_be_stale())
         self.runner.add(PaxosRecoveryWorker(tables, store.clock))
         self.dead_nodes = DeadNodeWorker(sync, layout, state)
         self.runner.add(self.dead_nodes)
         self.snapshot_hold = SnapshotHold(store, state, self.runner)
-        self.runner.add(EarlyCascadeWorker(tables, cascades, blocks.leases, store.clock))
+        early = EarlyCascadeWorker(tables, cascades, blocks.leases, store.clock)
+        self.runner.add(early, paused_while=self._recovering.may_have_stale_rows)
+        self._add_space_workers(blocks, sync, state)
+        self.losses = LossWorker(
+            losses,
+            LostBlocks(self.resync, losses.record, state),
+            store,
+            self.is_recovering,
+            self._is_presence_check_running,
+            partial(self.check_presence, thorough=True),
+        )
+        self.runner.add(self.losses)
+
+    def _add_space_workers(
+        self, blocks: BlockCoordinator, sync: AntiEntropy, state: NodeState
+    ) -> None:
+        store = self.store
         self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
         self.runner.add(UsageWorker(store.files, store.clock))
         self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
@@ -113,6 +138,12 @@ class Workers:
                 self.runner.add(ConversionWorker(store, store.files, self.variables))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
+
+    def _may_be_stale(self) -> bool:
+        """Return whether this node may have rows that were deleted elsewhere long ago."""
+        recovering = self._recovering
+        is_known = self._layout.single_node or recovering.confirmed
+        return not is_known or recovering.may_have_stale_rows()
 
     def start(self) -> None:
         """Start the workers as soon as there is a layout.
@@ -132,17 +163,23 @@ class Workers:
         """Let each worker finish its current step, and cancel those that take too long."""
         await self.runner.stop()
 
-    def check_presence(self) -> None:
+    def check_presence(self, *, thorough: bool = False) -> None:
         """Start looking for the file of every block that this node should store."""
-        if self._presence is not None and not self._presence.is_done:
+        if self._presence is None or self._presence.is_done:
+            self._presence = PresenceCheck(self.store, self.resync)
+            self.runner.add(self._presence)
+        else:
             self._presence.restart()
-            return
-        self._presence = PresenceCheck(self.store, self.resync)
-        self.runner.add(self._presence)
+        self._presence.is_thorough |= thorough
+
+    def _is_presence_check_running(self) -> bool:
+        return self._presence is not None and not self._presence.is_done
 
     def is_checking(self) -> bool:
-        """Return whether the check that `check_presence` started has yet to finish."""
-        return self._presence is not None and not self._presence.is_done
+        """Return whether this node does not know yet if it has all of its blocks."""
+        tracker = self.losses.tracker
+        is_due = FollowUp.CHECK_BLOCKS in tracker.due or tracker.is_undecided
+        return is_due or self._is_presence_check_running()
 
     def sync_tables(self) -> None:
         """Start anti-entropy for all shards with all peers now."""

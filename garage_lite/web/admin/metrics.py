@@ -13,7 +13,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
+from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.health.backups import BackupRecord
+from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
 from garage_lite.core.model.notifications.rules import TARGETS
@@ -338,6 +340,12 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         ("memory_bytes", "Anonymous memory of this process", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)
+    losses = {loss.kind for loss in reportable(context.background.losses.tracker.record.open)}
+    page.gauges(
+        "garage_lite_unaccepted_loss",
+        "Whether this node has a loss of this kind that its owner has not accepted",
+        [({"kind": kind.value}, int(kind in losses)) for kind in LossKind],
+    )
     backups = BackupRecord() if context.backups is None else context.backups.record
     page.gauge(
         "garage_lite_backup_last_success_timestamp_seconds",

@@ -43,6 +43,7 @@ from garage_lite.web.admin.health import (
     alerts,
     cluster_keys,
     events,
+    losses,
     network,
     recovery_kits,
     reports,
@@ -128,6 +129,8 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "GetNodeHealth": _on_node(
         reports.get_node_health, "GET", BodyForm.NONE, seconds=reports.REPORT_SECONDS
     ),
+    "ListLosses": _on_node(losses.list_losses, "GET", BodyForm.NONE),
+    "AcceptLosses": _on_node(losses.accept_losses),
     "GetAlertSettings": AdminOperation(alerts.get_alert_settings),
     "UpdateAlertSettings": _post(alerts.update_alert_settings),
     "SendTestAlert": _post(alerts.send_test_alert, body=BodyForm.NONE),

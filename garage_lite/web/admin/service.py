@@ -33,6 +33,7 @@ from garage_lite.core.tracing import Tracer
 from garage_lite.web.admin import manual, openapi
 from garage_lite.web.admin.domain_check import check_domain
 from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.health.events import FaultProbe
 from garage_lite.web.admin.legacy_paths import LegacyPath, find_legacy_path
 from garage_lite.web.admin.operations import AdminOperation, BodyForm, call, operation
 from garage_lite.web.admin.prometheus import CONTENT_TYPE
@@ -65,6 +66,7 @@ QUERY_FIELDS_MAX: Final = 16
 _HEALTH_TEXT: Final = {
     "healthy": "Garage Lite is fully operational",
     "degraded": "Garage Lite is operational but some storage nodes are unavailable",
+    "faulty": "Garage Lite is running but has a problem; run `garage-lite troubles`",
     "unavailable": "Quorum is not available for some/all partitions, reads and writes will fail",
 }
 COMMON_HEADERS: Final = {
@@ -92,6 +94,7 @@ class AdminEndpoint:
         self.counts = RequestMetrics("api_endpoint")
         self._tracer: Tracer | None = None
         self._title = ""
+        self._faults = FaultProbe(context)
         self._public_handlers = {
             "/": self._page,
             "/status": self._page,
@@ -161,6 +164,8 @@ class AdminEndpoint:
 
     async def _health(self, request: web.BaseRequest) -> web.Response:
         status = health(self._context).status
+        if status == "healthy" and await self._faults.any():
+            status = "faulty"
         text = (
             f"{_HEALTH_TEXT[status]}\nConsult the full health check API endpoint at"
             " /v2/GetClusterHealth for more details\n"

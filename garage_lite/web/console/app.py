@@ -110,6 +110,7 @@ _PASSWORD_PROTECTED: Final = (
     "/v1/layout/apply",
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
+    "/v2/AcceptLosses",
     "/v2/PurgeBlocks",
     "/v2/PurgeBucketWrites",
     "/v2/GiveUpClusterKey",

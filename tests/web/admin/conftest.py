@@ -15,10 +15,12 @@ import pytest_asyncio
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.losses import LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.files import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.peers import Cluster, NoPeers
@@ -35,6 +37,7 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
+from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.registry import Workers
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
@@ -114,6 +117,8 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )
     sync = lone_sync(disk, HERE)
+    meta = str(tmp_path)
+    record = await LossRecord.load(files, meta, 0)
     background = Workers(
         blocks.store,
         blocks,
@@ -122,6 +127,8 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         HERE,
         b"b" * 16,
         layout=layout,
+        losses=LossTracker(record, disk.store, state, layout, sync.recovering, disk.clock),
+        marks=HighWaterMarks(files, meta, directories, disk.store),
         scrub=False,
         minute_of_day=lambda now_us: 0,
     )

@@ -327,3 +327,5 @@ async def _node(answers: Answers) -> None:
     await answers.here("LaunchRepairOperation", {"repairType": "tables"})
     await answers.here("RetryBlockResync", {"all": True})
     await answers.here("PurgeBlocks", [])
+    await answers.here("ListLosses")
+    await answers.here("AcceptLosses", {"kinds": ["repaired"]})

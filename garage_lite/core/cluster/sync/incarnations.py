@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Final
 
-from garage_lite.core.cluster.sync.recovery import RecoveryTracker
+from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
@@ -201,7 +201,7 @@ class PeerIncarnations:
             case _:
                 raise InvalidArgument("a peer sent a malformed incarnation record")
         if lost and node not in self._aware:
-            why = "it was offline for too long" if missed else "its metadata is new or out of date"
+            why = "it was offline for too long" if missed else OUT_OF_DATE
             stale = missed or store == self._store.position[0]
             # Every peer reports the same loss when it first connects. Tombstones, however, may have
             # been collected since the recovery began.

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -40,6 +40,14 @@ CONFIRMATION_WAIT_SECONDS: Final = 1.0
 """How long a request waits for a peer's report."""
 _STATE: Final = "recovering"
 _DAMAGE: Final = "recovered damage"
+_INCOMPLETE: Final = "recovery incomplete"
+"""Set when a shard was recovered only from replicas that may have lost rows too."""
+OUT_OF_DATE: Final = "its metadata is new or out of date"
+"""How the reason of a recovery begins if a peer remembers a newer store."""
+
+
+async def _ignore_end(reason: str, is_complete: bool) -> None:
+    """Do nothing; this is the default of `RecoveryTracker.on_end`."""
 
 
 class RecoveryTracker:
@@ -70,6 +78,9 @@ class RecoveryTracker:
         self._connected = connected
         self.unresponsive: set[NodeId] = set()
         """The connected peers whose hello request failed."""
+        self.on_end: Callable[[str, bool], Awaitable[None]] = _ignore_end
+        """Called with the reason when a recovery ends, and with whether the peers have restored
+        every acknowledged row."""
 
     @property
     def round(self) -> int:
@@ -133,6 +144,10 @@ class RecoveryTracker:
         progress = self._progress
         return progress is not None and progress.hides(shard) and self.is_recovering(shard)
 
+    def may_have_stale_rows(self) -> bool:
+        """Return whether a recovery of a stale store is in progress."""
+        return self._progress is not None and self._progress.stale
+
     def hides(self, shard: Shard) -> bool:
         """Return whether the shard's rows must be neither served nor pushed to peers."""
         return not self.confirmed or self.is_stale(shard)
@@ -171,6 +186,8 @@ class RecoveryTracker:
 
     async def check_for_damage(self) -> None:
         """Begin a recovery at startup if the store has damage that no earlier recovery handled."""
+        if self._layout.lookup.ready and self._layout.single_node:
+            return  # no peer has the rows
         damage = "\n".join(self._store.status().damage)
         known = blake3(damage.encode()).digest()
         if damage and self._state.get(_DAMAGE) != known:
@@ -224,6 +241,8 @@ class RecoveryTracker:
             if progress is None or begun != self._round:
                 return
             done = {shard for shard in shards if self._is_recovered(shard, node, partial)}
+            if not all(map(self._is_restored, done)):
+                await self._state.set(_INCOMPLETE, b"\x01")
             if done:
                 await self._persist(replace(progress, done=progress.done | done))
 
@@ -234,6 +253,11 @@ class RecoveryTracker:
         merged_from.setdefault(shard, set()).add(node)
         wanted = recovery_sources(self._layout.lookup, shard, self._here)
         return recovered(wanted, self._intact.get(shard, ()), self._partial.get(shard, ()))
+
+    def _is_restored(self, shard: Shard) -> bool:
+        """Return whether enough intact replicas were merged to have every acknowledged row."""
+        others, needed = recovery_sources(self._layout.lookup, shard, self._here)
+        return len(others & self._intact.get(shard, set())) >= needed
 
     async def mark_cleaned(self, shards: Collection[Shard], begun: int) -> None:
         """Record that `shards` contain no stale rows any more, as of round `begun`."""
@@ -251,12 +275,20 @@ class RecoveryTracker:
         async with self._changing:
             if self._progress is None or not self._layout.lookup.ready or self.remaining():
                 return
+            done, shards = self._progress.done, shards_of(self._layout.lookup, self._here)
+            is_complete = done.issuperset(shards) and not self._state.get(_INCOMPLETE)
             if self._store.status().damage:
-                await self._store.forget_damage()
+                if is_complete:
+                    await self._store.forget_damage()
                 damage = "\n".join(self._store.status().damage)
                 await self._state.set(_DAMAGE, blake3(damage.encode()).digest())
+            await self.on_end(self._progress.reason, is_complete)
             await self._state.set(_STATE, None)
-            log.info("This node has recovered all metadata from its peers.")
+            await self._state.set(_INCOMPLETE, None)
+            if is_complete:
+                log.info("This node has recovered all metadata from its peers.")
+            else:
+                log.warning("The recovery has ended. No peer has a complete copy of some metadata.")
             self._progress = None
 
 

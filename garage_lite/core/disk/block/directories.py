@@ -23,6 +23,7 @@ from typing import Final, Protocol, TypeVar
 from garage_lite.core.block.format import LEAVES, LEAVES_PER_FOLDER, folder_path, leaf_path
 from garage_lite.core.block.markers import (
     MARKER_NAME,
+    POSITION_NAME,
     DataDirectory,
     IdentifiedDirectory,
     KnownDirectory,
@@ -239,9 +240,14 @@ async def forget_directories(state: SmallState) -> None:
     await forget_placement(state)
 
 
+def knows_directories(state: SmallState) -> bool:
+    """Return whether this metadata has ever been used with a data directory."""
+    return state.get(_REMEMBERED) is not None
+
+
 def is_unused(files: Files, path: str) -> bool:
     """Return whether a directory is missing, or holds nothing but what opening it creates."""
-    own = {MARKER_NAME, f"{MARKER_NAME}.new", f"{TEMPORARY}/", "lost+found/"}
+    own = {MARKER_NAME, f"{MARKER_NAME}.new", POSITION_NAME, f"{TEMPORARY}/", "lost+found/"}
     return not files.exists(path) or own.issuperset(files.names(path))
 
 

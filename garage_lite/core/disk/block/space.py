@@ -62,6 +62,8 @@ class StorageSpace:
         """Objects and K2V items deleted under a limit since the metadata was last compacted."""
         self.has_old_peers: Callable[[], bool] = lambda: False
         """Returns whether a node of the cluster cannot take part in early deletion."""
+        self.has_loss: Callable[[], bool] = lambda: False
+        """Returns whether blocks without a reference are kept for an unaccepted loss."""
         self._state = state
         self._name = name
         self._block_bytes = block_bytes
@@ -155,7 +157,9 @@ class StorageSpace:
         """Record that a write found no space, and return the error for the client."""
         self._refused_at = self._time()
         self.refusals += 1
-        more = advice(freeing=self.is_freeing, old_nodes=self.has_old_peers())
+        more = advice(
+            freeing=self.is_freeing, old_nodes=self.has_old_peers(), has_loss=self.has_loss()
+        )
         return DiskFull(f"{cause}. {more}")
 
     @property

@@ -623,6 +623,16 @@ class MetadataStore:
         """The store's id and the sequence number of its newest durable record."""
         return self._live_files.manifest.store_id, self._sequence
 
+    @property
+    def recorded_damage(self) -> tuple[str, ...]:
+        """The part of `status().damage` that describes rows that are gone, without disk I/O."""
+        return self._live_files.manifest.damage
+
+    @property
+    def sstable_damage(self) -> tuple[str, ...]:
+        """The part of `status().damage` that describes rows whose reads fail."""
+        return self._live_files.damage()[len(self.recorded_damage) :]
+
     def stored_bytes(self) -> int:
         """Return the size of the SSTables and of the rows that have yet to be flushed."""
         frozen = self._memtables.frozen

@@ -113,6 +113,24 @@ class PackIo:
         with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
             return file.read_at(at.offset, HEADER_BYTES) == encode_header(record)
 
+    def may_be_hollow(self, record: Record) -> bool:
+        """Return whether a record can't be read, or has zeros where a hole in it would begin.
+
+        Holes are whole pages, so one that leaves the header begins at the next page boundary.
+        """
+        at = record.location
+        boundary = allocated_bytes(at.offset + 1) - at.offset
+        length = min(boundary + HEADER_BYTES, at.end - at.offset)
+        try:
+            with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
+                start = file.read_at(at.offset, max(length, HEADER_BYTES))
+        except FileNotFoundError:
+            return False  # a lookup finds that it is missing
+        except OSError:
+            return True
+        is_zeroed = boundary < length and not any(start[boundary:])
+        return is_zeroed or start[:HEADER_BYTES] != encode_header(record)
+
     # --- freeing space. Holes and truncation are durable only after `sync`.
 
     def punch(self, pack: bytes, ranges: Iterable[tuple[int, int]]) -> None:

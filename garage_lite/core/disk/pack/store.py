@@ -220,6 +220,24 @@ class PackedBlocks(BlockFiles):
     def is_indexing(self) -> bool:
         return bool(self.rescan.waiting)
 
+    async def verify_if_hollow(self, blocks: Sequence[BlockHash]) -> None:
+        """Verify the blocks whose records may have holes, and quarantine those that are corrupt.
+
+        A record has holes if its block was deleted under newer metadata. Raises StorageFailed.
+        """
+        known = [Record(block, at) for block in blocks if (at := self.index.location(block))]
+
+        def suspects() -> list[BlockCopy]:
+            live = (record for record in known if not record.location.quarantined)
+            return [self._pack_io.copy_of(one) for one in live if self._pack_io.may_be_hollow(one)]
+
+        for copy in await self._read(suspects):
+            try:
+                await self.check(copy)
+            except StorageFailed:
+                if copy.name.block not in self._unreadable:  # otherwise it now counts as absent
+                    raise
+
     def _check_indexed(self) -> None:
         """Raise StorageFailed if a block that was not found may be in a pack after all."""
         if self.is_indexing:

@@ -4,6 +4,9 @@ A node cannot tell from its metadata alone that a data disk was emptied or that 
 from an old snapshot. After each start, `PresenceCheck` therefore looks for the file of every
 referenced block, without reading it, and queues the missing ones for resync. `missing_blocks` then
 derives the current numbers from the resync queue.
+
+After a loss, the index itself may be wrong. The check is then thorough: it also reads the start of
+each record, because a block that was deleted with newer metadata has left a hole in its pack.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from garage_lite.core.block.resync import (
 )
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
@@ -56,6 +60,7 @@ class PresenceCheck:
         self.checked = 0
         self.missing = 0
         self.is_done = False
+        self.is_thorough = False
         self._must_restart = False
 
     def restart(self) -> None:
@@ -69,7 +74,9 @@ class PresenceCheck:
         start_us = store.clock.monotonic_us()
         batch = await self._next_batch()
         if batch:
-            absent = [one for one in await store.files.absent(batch) if _is_missing(store, one)]
+            if self.is_thorough and isinstance(store.files, PackedBlocks):
+                await store.files.verify_if_hollow(batch)
+            absent = [one for one in await store.files.absent(batch) if is_missing(store, one)]
             now_us = store.clock.now_us()
             new = [block for block in absent if store.entry(block) is None]
             if new:
@@ -130,7 +137,7 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
         return MissingBlocks(0, 0)
     missing = set()
     for block in await store.files.absent([*failed, *due]):
-        if _is_missing(store, block):
+        if is_missing(store, block):
             missing.add(block)
         await asyncio.sleep(0)
     estimate = -(-total * len(missing.intersection(failed)) // len(failed)) if failed else 0
@@ -159,7 +166,7 @@ def _due_blocks(store: BlockStore) -> Iterator[BlockHash]:
                 yield block
 
 
-def _is_missing(store: BlockStore, block: BlockHash) -> bool:
+def is_missing(store: BlockStore, block: BlockHash) -> bool:
     """Return whether a block belongs here, has no file, and is not just part of an unfinished
     upload. A reference is written before its block, so a crash can leave one without a file."""
     if not store.owns(block):

@@ -100,7 +100,7 @@ class ReclaimWorker:
         """
         for block in blocks:
             state = self._store.local_state(block)
-            if state.present and not state.live:
+            if state.present and state.complete and not state.live:
                 return True
             await asyncio.sleep(0)
         return False

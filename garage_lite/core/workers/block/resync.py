@@ -101,6 +101,8 @@ class ResyncQueue:
         """Number of blocks fetched from peers since startup."""
         self.is_fetching = False
         """True from the first fetched block until no block is due."""
+        self.not_found: set[BlockHash] = set()
+        """Up to LISTED_MAX needed blocks that no node had. `lost_blocks.py` removes them."""
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
@@ -247,9 +249,11 @@ class ResyncQueue:
                 return
             try:
                 stored = await self._read_or_fetch(block)
-            except (BlockMissing, Unavailable):
+            except (BlockMissing, Unavailable) as error:
                 if await self._skip_if_unused(block, due_us, entry):
                     return
+                if isinstance(error, BlockMissing) and len(self.not_found) < LISTED_MAX:
+                    self.not_found.add(block)
                 raise
             async with store.locks.hold(block):
                 await store.files.put_stored(block, stored, verify=False)

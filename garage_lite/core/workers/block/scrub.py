@@ -271,7 +271,8 @@ class ScrubWorker:
             kept = facts.owner and facts.live
             if kept or self._store.entry(block) is not None:
                 return
-            if checked is FileCheckResult.QUARANTINED and not (facts.present or facts.leased):
+            is_free = facts.complete and not (facts.present or facts.leased)
+            if checked is FileCheckResult.QUARANTINED and is_free:
                 await self._store.files.delete(block)
             else:
                 await self._store.queue_resync(block)

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
@@ -26,6 +26,7 @@ log = logging.getLogger("garage_lite.core.workers.runner")
 BACKOFF_BASE: Final = 1.5
 BACKOFF_POWER_MAX: Final = 10
 STOP_SECONDS: Final = 5.0
+PAUSE_SECONDS: Final = 1.0
 DONE_MAX: Final = 64
 """Maximum finished workers that are still listed. An operator may start any number of repairs."""
 
@@ -59,6 +60,9 @@ class WorkerProgress:
     queue_length: int | None = None
     persistent_errors: int | None = None
     freeform: Sequence[str] = ()
+
+
+_PAUSED: Final = WorkerProgress(freeform=("paused while metadata may be missing",))
 
 
 class Worker(Protocol):
@@ -98,6 +102,7 @@ class WorkerStatus:
 class _Entry:
     id: int
     worker: Worker
+    is_paused: Callable[[], bool]
     state: WorkerState = WorkerState.IDLE
     rest_us: int = 0
     errors: int = 0
@@ -119,13 +124,16 @@ class WorkerRunner:
         self._stopping = asyncio.Event()
         self._started = False
 
-    def add(self, worker: Worker, *, at_once: bool = False) -> int:
+    def add(
+        self, worker: Worker, *, at_once: bool = False, paused_while: Callable[[], bool] = bool
+    ) -> int:
         """Register a worker and return its id. Ids start at 1.
 
-        The worker starts immediately if the runner has been started or `at_once` is true.
+        The worker starts immediately if the runner has been started or `at_once` is true. It takes
+        no step while `paused_while()` is true, which means that the metadata can't be trusted.
         """
         self._added += 1
-        entry = _Entry(self._added, worker)
+        entry = _Entry(self._added, worker, paused_while)
         ended = [one for one in self._entries if one.state is WorkerState.DONE]
         for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
             self._entries.remove(one)
@@ -152,7 +160,7 @@ class WorkerRunner:
                 entry.consecutive,
                 entry.last_error,
                 entry.last_error_us,
-                entry.worker.progress(),
+                _PAUSED if entry.is_paused() else entry.worker.progress(),
             )
             for entry in self._entries
         ]
@@ -179,6 +187,10 @@ class WorkerRunner:
 
     async def _run(self, entry: _Entry) -> None:
         while not self._stopping.is_set():
+            if entry.is_paused():
+                entry.state, entry.rest_us = IDLE
+                await self._sleep(PAUSE_SECONDS)
+                continue
             entry.state, entry.rest_us = WorkerState.BUSY, 0
             step = await self._step(entry)
             entry.state, entry.rest_us = step

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import Any, Final
 
+from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
@@ -99,6 +100,22 @@ def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     return False
 
 
+async def is_out_of_space(context: AdminContext) -> bool:
+    """Return whether this node refuses writes for lack of space."""
+    try:
+        return await context.blocks.files.space.refusal() is not None
+    except NodeError:  # a disk that does not respond is reported as failed
+        return False
+
+
+def reports_no_space(context: AdminContext, node: NodeId) -> bool | None:
+    """Return whether a peer says that it is out of space, or None if it does not tell."""
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
+        case {"outOfSpace": bool(is_out)}:
+            return is_out
+    return None
+
+
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Return the status of all nodes.
 
@@ -181,6 +198,7 @@ async def status_for_peers(context: AdminContext) -> dict[str, Any]:
         "empty": context.background.drain.empty,
         "recovering": context.background.is_recovering(),
         "catchingUp": context.background.is_catching_up(),
+        "outOfSpace": await is_out_of_space(context),
         **partitions,
     }
 

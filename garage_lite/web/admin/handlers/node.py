@@ -144,6 +144,7 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
     if context.layout.history.storage_nodes() == (context.facts.node,):
         await context.background.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
+    await context.background.marks.advance()
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
@@ -188,18 +189,23 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
                 "or in the consistency modes degraded and dangerous, where a read may miss a "
                 "write."
             )
-        tables = context.storage.tables
-        _launch(context, RepairWorker(make(tables), tables, context.storage.clock))
+        tables, in_doubt = context.storage.tables, context.background.losses.tracker.is_any_in_doubt
+        if in_doubt():
+            raise bad_request(
+                "This repair deletes unreferenced data. It can't run while metadata may be "
+                "missing. See `garage-lite troubles`."
+            )
+        _launch(context, RepairWorker(make(tables), tables, context.storage.clock), in_doubt)
 
     return launch
 
 
-def _launch(context: AdminContext, worker: Worker) -> None:
+def _launch(context: AdminContext, worker: Worker, paused_while: Callable[[], bool] = bool) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.background.runner.status():
         if status.name == worker.name and status.state is not WorkerState.DONE:
             raise bad_request(f"{worker.name} is already running.")
-    context.background.runner.add(worker)
+    context.background.runner.add(worker, paused_while=paused_while)
 
 
 _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {

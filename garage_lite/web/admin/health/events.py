@@ -4,45 +4,87 @@ their remedies.
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import Any, Final
 
-from garage_lite.core.health.conditions import FAILS_WRITES, LOSES_COPIES
+from garage_lite.core.cluster.sync.losses import reportable
+from garage_lite.core.errors import NodeError
+from garage_lite.core.health.conditions import loss_condition
+from garage_lite.core.health.events import HealthEvent, Transition, still_open
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
-from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
 from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.health.event_log import EventLog
 from garage_lite.web.admin.health.messages import event_json
-from garage_lite.web.admin.health.probes import safety, situation
+from garage_lite.web.admin.health.probes import display_name, safety, situation
 from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
 EVENTS_SHOWN_MAX: Final = 500
+_PROBE_US: Final = 1_000_000
 
 
 async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     """List the events of all nodes, newest first."""
     fields.end()
-    found = EventLog(cluster_settings(context), context.facts.node.hex()).events()
+    me = context.facts.node
+    found = EventLog(cluster_settings(context), me.hex()).events()
+    # The log can't be written without a quorum or with failed metadata, but a loss is durable.
+    logged, name = still_open(found), display_name(context, me) or me.hex()[:16]
+    for loss in reportable(context.background.losses.tracker.record.open):
+        if (about := loss_condition(loss, me.hex(), name)).key not in logged:
+            found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
     found.sort(key=lambda event: event.at_ms, reverse=True)
     return [event_json(event) for event in found[:EVENTS_SHOWN_MAX]]
 
 
-async def get_health(context: AdminContext, fields: AdminFields) -> Any:
-    """Return Garage's health fields.
+async def has_fault(context: AdminContext) -> bool:
+    """Return whether a node has a fault in its storage, refuses writes, or has an unaccepted loss.
 
-    The status is also "degraded" if all nodes are up but one has a fault in its storage, or if this
-    node lacks blocks. The search for missing blocks after a start does not count, because it can
-    take hours and scripts wait for "healthy".
+    The search for missing blocks after a start does not count, because it can take hours and
+    scripts wait for "healthy". No request is sent to other nodes.
     """
-    fields.end()
     state = await cluster_state(context, ask_peers=False)
+    storing = context.up.intersection(context.layout.history.storage_nodes())
+    return (
+        any(problem.is_fault for problem, _ in state.problems)
+        or any(reports_no_space(context, node) for node in storing)
+        or bool(state.reports.get(context.facts.node.hex(), {}).get("fetching"))
+    )
+
+
+class FaultProbe:
+    """Answers frequent callers from a recent `has_fault`, and never waits long for a disk."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._probe: asyncio.Task[bool] | None = None
+        self._begun_us = 0
+
+    async def any(self) -> bool:
+        """A node that can't examine itself in time has a fault too."""
+        now_us = self._context.clock.monotonic_us()
+        if self._probe is None or (self._probe.done() and now_us - self._begun_us >= _PROBE_US):
+            self._probe, self._begun_us = asyncio.create_task(self._run()), now_us
+        probe = self._probe
+        await asyncio.wait([probe], timeout=_PROBE_US / 1e6)
+        return not probe.done() or probe.result()
+
+    async def _run(self) -> bool:
+        try:
+            return await has_fault(self._context)
+        except NodeError:
+            return True
+
+
+async def get_health(context: AdminContext, fields: AdminFields) -> Any:
+    """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
+    fields.end()
+    is_degraded = await has_fault(context)
     found = health(context)
-    own = state.reports.get(context.facts.node.hex(), {})
-    has_fault = any(problem.kind in LOSES_COPIES | FAILS_WRITES for problem, _ in state.problems)
-    is_degraded = has_fault or own.get("fetching")
     return {
         "status": "degraded" if found.status == "healthy" and is_degraded else found.status,
         "knownNodes": found.known_nodes,

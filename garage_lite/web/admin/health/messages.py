@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.events import HealthEvent, Transition
@@ -53,6 +53,9 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     lines = [sentence]
     if event.turn is not Transition.ENDED:
         lines += ["", translate(language, f"alert.{event.about.kind.value}.safe")]
+        if "loss" in event.about.detail:
+            lines += filter(None, [objects_text(event.about.detail, language)])
+            lines.append(translate(language, "loss.see_troubles"))
     return AlertMessage(cluster, "\n".join(lines) + "\n", event_json(event), sentence)
 
 
@@ -60,6 +63,16 @@ def sentence_of(event: HealthEvent, language: str) -> str:
     """Describe an event in one sentence."""
     what = "ended" if event.turn is Transition.ENDED else "text"
     return translate(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
+
+
+def objects_text(detail: Mapping[str, Any], language: str) -> str:
+    """Name the objects in the detail of a loss, in one line, or return "" if none is known."""
+    names = [_one_line(name) for name in detail.get("objects", ())]
+    if not names:
+        return ""
+    total = max(detail.get("objectCount", 0), len(names))
+    more = [translate(language, "loss.more", n=total - len(names))] * (total > len(names))
+    return f"{translate(language, 'loss.objects', n=total)} {', '.join([*names, *more])}"
 
 
 def notice_text(kind: str, names: Sequence[str], language: str = "en") -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
@@ -45,8 +46,12 @@ class HealthMonitor:
         await cancel_and_wait(self._task)
 
     async def _run(self) -> None:
+        losses_changed = self._context.background.losses.tracker.changed
         while True:
-            await asyncio.sleep(self._interval_seconds)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._interval_seconds):
+                    await losses_changed.wait()
+            losses_changed.clear()
             try:
                 await self.check()
                 await self._remove_expired_links()

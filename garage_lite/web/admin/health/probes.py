@@ -13,7 +13,6 @@ from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
-    FAILS_WRITES,
     LOSES_COPIES,
     ConditionKind,
     DiskStatus,
@@ -29,7 +28,12 @@ from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
-from garage_lite.web.admin.handlers.cluster import STATUS_FACT, is_catching_up, quorum_nodes
+from garage_lite.web.admin.handlers.cluster import (
+    STATUS_FACT,
+    is_catching_up,
+    is_out_of_space,
+    quorum_nodes,
+)
 from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
@@ -37,6 +41,7 @@ log = logging.getLogger(__name__)
 ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
 _METADATA: Final = "metadata_dir"
+_RECENT_MS: Final = 24 * 3_600_000
 DISK_MISSING: Final = "its disk is missing"
 
 
@@ -48,6 +53,7 @@ async def observe(context: AdminContext) -> Observations:
     """
     disks = await asyncio.to_thread(_disks, context)
     keys = await context.storage.keyring.status()
+    losses, tracker = await context.background.losses.refresh(), context.background.losses.tracker
     # Read this first: a check that finishes later may queue blocks that the count does not see.
     is_checking = context.background.is_checking()
     try:
@@ -77,6 +83,7 @@ async def observe(context: AdminContext) -> Observations:
     if metadata.disk_full:
         disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
     backups = BackupRecord() if context.backups is None else context.backups.record
+    recovery = tracker.last_recovery
     queues, dropped = context.storage.events.summary()
     return Observations(
         me=context.facts.node.hex(),
@@ -84,9 +91,13 @@ async def observe(context: AdminContext) -> Observations:
         nodes=nodes,
         disks=tuple(disks),
         limit=_limit(context),
+        is_disk_full=not context.blocks.files.space.is_at_limit and await is_out_of_space(context),
         freeing_minutes=context.blocks.files.space.freeing_minutes,
         metadata_failed=metadata.failed or None,
-        metadata_damaged=next(iter(metadata.damage), None),
+        metadata_damaged=next(iter(context.metadata.sstable_damage), None),
+        losses=tuple(losses),
+        kept_bytes=tracker.kept and tracker.kept[1],
+        recovery=recovery if recovery and context.now_ms() - recovery[0] < _RECENT_MS else None,
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
         damaged_blocks=context.background.scrub.state.corruptions,
@@ -221,17 +232,21 @@ def safety(
             writers += lookup.write_sets(partition, data=data)
             readers.append(lookup.read_set(partition, data=data))
 
-    def without(kinds: Collection[ConditionKind]) -> set[NodeId]:
-        affected = {problem.node for problem in problems if problem.kind in kinds}
+    def without(affected: Collection[str]) -> set[NodeId]:
         return {node for node in up if node.hex() not in affected}
 
-    intact, able = without(LOSES_COPIES), without(FAILS_WRITES)
+    intact = without({problem.node for problem in problems if problem.kind in LOSES_COPIES})
+    able = without({problem.node for problem in problems if problem.fails_writes})
+    # A node that distrusts its clock or its id refuses its own clients, whatever the quorum is.
+    refuses_clients = context.cluster.has_duplicate_id() or any(
+        problem.kind is ConditionKind.CLOCK_WRONG and problem.fails_writes for problem in problems
+    )
     behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
     replicas = [intact.intersection(replica_set.nodes) for replica_set in writers]
     # If all replicas are catching up, each gets its missing data from another, so together they
     # count as one copy.
     live_copies = [len(nodes - behind) or min(len(nodes), 1) for nodes in replicas]
-    writable = all(
+    writable = not refuses_clients and all(
         sum(node in able for node in replica_set.nodes) >= replica_set.needed
         for replica_set in writers
     )

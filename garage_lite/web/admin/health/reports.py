@@ -7,10 +7,12 @@ for a node that is down or runs a release without GetNodeHealth.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.conditions import (
     MOMENTARY,
+    REFUSES_WRITES,
     REPORTER_KINDS,
     ConditionKind,
     HealthCondition,
@@ -25,6 +27,7 @@ from garage_lite.web.admin.handlers.cluster import (
     is_catching_up,
     peer_alarms,
     quorum_nodes,
+    reports_no_space,
     still_holds_blocks,
 )
 from garage_lite.web.admin.health.alerts import cluster_settings
@@ -97,9 +100,9 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     for key, event in opened.items():
         about = event.about
         if about.node in members - reports.keys() and about.kind not in REPORTER_KINDS:
-            present.setdefault(key, about)
+            present.setdefault(key, _as_of_now(context, about))
     problems = [
-        (condition, opened[key].at_ms if key in opened else context.now_ms())
+        (condition, _since_ms(condition, opened.get(key), context.now_ms()))
         for key, condition in sorted(present.items())
         if condition.kind not in MOMENTARY
     ]
@@ -111,6 +114,23 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     is_changing = len(context.layout.history.active) > 1
     pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
     return ClusterState(problems, pending, reports)
+
+
+def _as_of_now(context: AdminContext, logged: HealthCondition) -> HealthCondition:
+    """Add whether a full disk refuses writes, which changes without an event."""
+    if logged.kind is not ConditionKind.DISK_FULL:
+        return logged
+    refuses = reports_no_space(context, NodeId(bytes.fromhex(logged.node)))
+    if refuses is None:
+        return logged
+    return replace(logged, detail=logged.detail | {REFUSES_WRITES: refuses})
+
+
+def _since_ms(condition: HealthCondition, begun: HealthEvent | None, now_ms: int) -> int:
+    match condition.detail:
+        case {"since": int(at_ms)} if at_ms > 0:
+            return at_ms
+    return now_ms if begun is None else begun.at_ms
 
 
 def _reported_conditions(node: str, report: Mapping[str, Any]) -> list[HealthCondition]:

@@ -24,7 +24,7 @@ export class ApiError extends Error {
 export const errorText = (error) => (error instanceof ApiError ? error.text : serverText(String(error?.message ?? error)));
 
 /** Operations that require the password in addition to a session. */
-const PASSWORD_PROTECTED = ["ApplyClusterLayout", "ClusterLayoutSkipDeadNodes", "CreateRecoveryKit"];
+const PASSWORD_PROTECTED = ["AcceptLosses", "ApplyClusterLayout", "ClusterLayoutSkipDeadNodes", "CreateRecoveryKit"];
 export const needsPassword = (operation) => PASSWORD_PROTECTED.includes(operation);
 
 /**

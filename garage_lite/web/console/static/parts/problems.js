@@ -3,7 +3,7 @@
 // on the Nodes page before it is applied.
 import { change, needsPassword } from "../api.js";
 import { go, to } from "../router.js";
-import { dateTime, t } from "../texts.js";
+import { bytes, dateTime, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
@@ -26,6 +26,7 @@ function Problem({ problem, reload }) {
     <article class="health warn"><${Icon} name="warn" /><div class="stack grow">
       <div><h2>${t(`alert.${problem.kind}.text`, problem.detail)}</h2>
         <p>${t(`alert.${problem.kind}.safe`)} ${t("trouble.since", { when: dateTime(problem.since) })}</p></div>
+      ${problem.detail.objects?.length > 0 && html`<${LostFiles} names=${problem.detail.objects} total=${problem.detail.objectCount} />`}
       ${problem.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${problem.actions.map((action) => html`
         <li key=${action.name + action.by}><span>${t(`action.${action.name}`, { by: action.by })}
           ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
@@ -34,12 +35,18 @@ function Problem({ problem, reload }) {
     </div>${remedy && html`<${RemedyDialog} problem=${problem} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
+const LostFiles = ({ names, total }) => html`
+  <details open=${total <= 5}><summary>${t("loss.objects", { n: total })}</summary><ul class="names">
+    ${names.map((name) => html`<li key=${name}>${name}</li>`)}
+    ${total > names.length && html`<li class="soft">${t("loss.more", { n: total - names.length })}</li>`}</ul></details>`;
+
 function RemedyDialog({ problem, action, close, reload }) {
   const submit = async (fields) => {
     const [first] = action.calls;
     const staged = first.operation === "UpdateClusterLayout";
     for (const { operation, query, body } of staged ? [first] : action.calls) {
-      await change(operation, JSON.parse(body), query, fields.password);
+      const [failure] = Object.values((await change(operation, JSON.parse(body), query, fields.password))?.error ?? {});
+      if (failure) throw new Error(failure);
     }
     if (staged) go("nodes");
     else await reload();
@@ -48,6 +55,7 @@ function RemedyDialog({ problem, action, close, reload }) {
     <${FormDialog} title=${t("trouble.sure")} action=${t("trouble.do")} danger=${action.isFinal} close=${close} submit=${submit}>
       <p>${t(`alert.${problem.kind}.text`, problem.detail)}</p>
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
+      ${problem.detail.keptBytes > 0 && html`<p>${t("loss.kept", { size: bytes(problem.detail.keptBytes) })}</p>`}
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
       ${action.calls.length === 1 && needsPassword(action.calls[0].operation) && html`<${Password} />`}<//>`;
 }

@@ -1,0 +1,28 @@
+"""The commands that list and accept losses. `grammar.py` adds them to its table."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.cli.shell.command import Option, command, flag, value_option
+
+_NODE: Final = value_option("--node", "NODE", "Only this node: id or unique prefix", kind="node")
+
+LOSSES: Final = (
+    command(
+        "loss list",
+        "List the losses that have not been accepted, with the affected objects",
+        _NODE,
+        run="remote.losses:list_losses",
+    ),
+    command(
+        "loss accept",
+        "Accept losses, which releases the blocks and the backup that are kept for them",
+        _NODE,
+        Option(
+            ("--kind",), "Only this kind, as `loss list` names it; may be repeated", "KIND", True
+        ),
+        flag("--yes", "Accept; without this, only show a preview"),
+        run="remote.losses:accept",
+    ),
+)

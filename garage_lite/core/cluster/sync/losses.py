@@ -1,0 +1,277 @@
+"""Decides whether this node's metadata is in doubt, from damage, recoveries and the owner's word.
+
+A possible loss of rows is recorded at once. If the peers then restore every shard, it is removed
+again. Otherwise it becomes final, and stays until the owner accepts it.
+
+While the metadata is in doubt, the absence of a row proves nothing. No block is removed for lack of
+a reference, and the workers that act on absent or outdated rows are paused. A block whose last
+reference is deleted after the loss still goes, once the lost references have been restored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+from enum import Enum
+from typing import Final
+
+from garage_lite.core.block.resync import ResyncEntry
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.codec import decode, encode
+from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX
+from garage_lite.core.errors import NodeError
+from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind, without
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Clock
+
+log = logging.getLogger(__name__)
+
+LOSS_FACT: Final = "lostRows"
+"""The mesh fact with which a node tells its peers that rows are lost."""
+_ROW: Final = "losses"
+"""[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil]"""
+_TAG: Final = 1
+_SETTLED_MAX: Final = 256
+
+
+class FollowUp(Enum):
+    """Background work that a loss calls for."""
+
+    RESTORE_REFERENCES = "references"
+    CHECK_BLOCKS = "blocks"
+    RELEASE_BLOCKS = "release"
+
+
+class LossTracker:
+    """The losses of a running node, and what follows from them."""
+
+    def __init__(
+        self,
+        record: LossRecord,
+        store: MetadataStore,
+        state: NodeState,
+        layout: ClusterLayout,
+        recovering: RecoveryTracker,
+        clock: Clock,
+    ) -> None:
+        self.record = record
+        self.peer_has_lost_rows: Callable[[], bool] = lambda: False
+        self.changed = asyncio.Event()
+        """Set when there is something new to report. The health monitor clears it."""
+        self.kept: tuple[int, int] | None = None
+        """The number and size of the blocks without a reference, once they have been counted."""
+        self.round = 0
+        """Incremented by each new loss of rows. Follow-ups of an earlier round do not count."""
+        self._store, self._state, self._layout = store, state, layout
+        self._recovering, self._clock = recovering, clock
+        self._saved = state.get(_ROW) or encode(_TAG, [[], [], None])
+        due, settled, recovery = decode(self._saved, _TAG)[:3]
+        self.due = {each for each in FollowUp if each.value in due}
+        self.last_recovery: tuple[int, str] | None = recovery and tuple(recovery)
+        """When the peers last restored what this node had lost, and why they had to."""
+        self._settled: list[str] = settled
+        """The damaged files whose loss was accepted or restored."""
+        self._reported: set[LossKind] = set()
+        recovering.on_end = self._on_recovery_ended
+
+    # --- consequences
+
+    @property
+    def has_lost_rows(self) -> bool:
+        """Whether this node lacks rows that no peer restores, and the owner has yet to act."""
+        if self._layout.history.current.copies == 1:
+            return self.record.has_metadata_loss or bool(self._store.sstable_damage)
+        return any(loss.is_final and loss.kind in METADATA_KINDS for loss in self.record.open)
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether rows may be lost that the peers may still restore."""
+        return bool(self._pending())
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return (
+            self.record.has_metadata_loss
+            or FollowUp.RESTORE_REFERENCES in self.due
+            or self.has_lost_rows
+        )
+
+    def is_any_in_doubt(self) -> bool:
+        """Return whether a row that a quorum read does not find may have been lost."""
+        return self.is_in_doubt or self.peer_has_lost_rows()
+
+    def allows_deletion(
+        self, block: BlockHash, entry_of: Callable[[BlockHash], ResyncEntry | None]
+    ) -> bool:
+        """Return whether a block may be removed if it has no reference.
+
+        In doubt, only the deletion of a reference sets `unreferenced_since_us`.
+        """
+        if not self.is_in_doubt:
+            return True
+        losses = [loss for loss in self.record.open if loss.kind in METADATA_KINDS]
+        if FollowUp.RESTORE_REFERENCES in self.due or not all(loss.is_final for loss in losses):
+            return False
+        found = entry_of(block)
+        began_us = 1000 * max((loss.at_ms for loss in losses), default=0)
+        return found is not None and found.unreferenced_since_us > began_us
+
+    # --- noticing
+
+    async def start(self, older: str | None, *, was_repaired: bool) -> None:
+        """Record what the startup has found.
+
+        `older` says why the metadata is out of date. `was_repaired` means that a doctor has
+        repaired it at some time. That of release ee5fa55e did not restore references.
+        """
+        if was_repaired and self._state.get(_ROW) is None:
+            self.due |= {FollowUp.RESTORE_REFERENCES, FollowUp.CHECK_BLOCKS}
+        is_new = await self._record_damage()
+        if older is not None:
+            is_new |= await self._add(LossKind.OLDER_METADATA, older)
+        await self._resolve(restarts_recovery=is_new and not self._recovering.round)
+
+    async def update(self) -> None:
+        """Record new damage, have the peers restore it if they can, and save what has changed."""
+        await self._resolve(restarts_recovery=await self._record_damage())
+
+    async def _resolve(self, *, restarts_recovery: bool) -> None:
+        if self._pending() and self._layout.lookup.ready:
+            if self._layout.single_node:
+                await self._make_final()
+            elif restarts_recovery or self._recovering.reason is None:
+                await self._recovering.begin("metadata is damaged or out of date", stale=True)
+        self._plan()
+        await self.record.save()
+        await self._save()
+
+    async def _record_damage(self) -> bool:
+        return any([await self._add(self._kind_of(line), line) for line in self._damage()])
+
+    def _damage(self) -> list[str]:
+        lines = (*self._store.recorded_damage, *self._store.sstable_damage)
+        return [line for line in lines if _file_of(line) not in self._settled]
+
+    def _kind_of(self, line: str) -> LossKind:
+        if line in self._store.sstable_damage:
+            return LossKind.DAMAGED_METADATA
+        is_wal = _file_of(line).startswith(LOG_PREFIX) and not self.record.get(LossKind.ROWS_LOST)
+        return LossKind.DAMAGED_WAL if is_wal else LossKind.ROWS_LOST
+
+    async def _add(self, kind: LossKind, detail: str) -> bool:
+        """Record a possible loss of rows, and return whether the record has changed."""
+        before = self.record.open
+        await self.record.record(Loss(kind, self._now_ms(), (detail,)))
+        return self.record.open != before
+
+    def _pending(self) -> list[Loss]:
+        """Return the losses that the peers may still restore."""
+        return [one for one in self.record.open if one.kind in METADATA_KINDS and not one.is_final]
+
+    async def _make_final(self) -> None:
+        pending = self._pending()
+        self.due.add(FollowUp.RESTORE_REFERENCES)  # at once, so that no block goes meanwhile
+        await self.record.change(
+            lambda losses: tuple(
+                replace(loss, is_final=True) if loss in pending else loss for loss in losses
+            )
+        )
+
+    def _plan(self) -> None:
+        """Log each loss once per run, and request the work that it calls for."""
+        losses = reportable(self.record.open)
+        for loss in losses:
+            if loss.kind in self._reported:
+                continue
+            log.warning(
+                "This node has an unaccepted loss (%s: %s). See `garage-lite loss list`.",
+                loss.kind.value,
+                "; ".join(loss.details),
+            )
+            self.due.add(FollowUp.CHECK_BLOCKS)
+            self.changed.set()
+            if loss.kind in METADATA_KINDS:
+                self.due.update(FollowUp)
+                self.round, self.kept = self.round + 1, None
+        self._reported = {loss.kind for loss in losses}
+
+    async def _on_recovery_ended(self, reason: str, is_complete: bool) -> None:
+        if is_complete:
+            self._settle(self._damage())
+            await self.record.change(
+                lambda losses: without(losses, [loss.kind for loss in self._pending()])
+            )
+            self.due |= {FollowUp.CHECK_BLOCKS, FollowUp.RELEASE_BLOCKS}
+            self.note_recovery(reason)
+        else:
+            if reason.startswith(OUT_OF_DATE) and not self._pending():
+                await self._add(LossKind.OLDER_METADATA, reason)
+            if self._pending():
+                await self._make_final()
+        self._plan()
+        await self._save()
+
+    def note_recovery(self, reason: str) -> None:
+        """Have an event recorded, because the peers have restored something."""
+        self.last_recovery = self._now_ms(), reason
+        self.changed.set()
+
+    # --- accepting
+
+    async def accept(self, kinds: Collection[LossKind]) -> list[Loss]:
+        """Accept the reportable losses of these kinds, and return them."""
+        await self.update()
+        accepted = [loss for loss in reportable(self.record.open) if loss.kind in kinds]
+        gone = {loss.kind for loss in accepted}
+        self._settle(line for line in self._damage() if self._kind_of(line) in gone)
+        await self.record.change(lambda losses: without(losses, gone))
+        self._plan()
+        await self._save()
+        self.changed.set()
+        for loss in accepted:
+            log.warning("The owner has accepted a loss (%s).", loss.kind.value)
+        return accepted
+
+    def _settle(self, lines: Iterable[str]) -> None:
+        self._settled = [*dict.fromkeys([*self._settled, *map(_file_of, lines)])][-_SETTLED_MAX:]
+
+    async def forget_settled_damage(self) -> None:
+        """Clear the manifest's accepted damage. Raises DiskFull, StorageFailed or Unavailable."""
+        recorded = self._store.recorded_damage
+        if recorded and all(_file_of(line) in self._settled for line in recorded):
+            await self._store.forget_damage()
+            # A name such as that of the manifest can be used again.
+            gone = {*map(_file_of, recorded)} - {*map(_file_of, self._store.sstable_damage)}
+            self._settled = [name for name in self._settled if name not in gone]
+            await self._save()
+
+    async def _save(self) -> None:
+        """Store the state if it has changed. After a failure, the next update tries again."""
+        due = sorted(each.value for each in self.due)
+        row = encode(_TAG, [due, self._settled, self.last_recovery])
+        if row != self._saved:
+            try:
+                await self._state.set(_ROW, row)
+            except NodeError as error:
+                log.debug("the state of losses is stored later: %s", error.message)
+            else:
+                self._saved = row
+
+    def _now_ms(self) -> int:
+        return self._clock.now_us() // 1000
+
+
+def reportable(losses: Iterable[Loss]) -> list[Loss]:
+    """Return the losses without those that the peers may still restore."""
+    return [loss for loss in losses if loss.is_final or loss.kind not in METADATA_KINDS]
+
+
+def _file_of(line: str) -> str:
+    """Return the name of the file that a description of damage begins with."""
+    return line.partition(": ")[0].rpartition("/")[2]

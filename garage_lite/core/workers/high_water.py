@@ -1,0 +1,124 @@
+"""Checks the high-water marks of `core/disk/high_water.py` at startup, and keeps them current."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Final
+
+from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.disk.block.directories import SmallState, knows_directories
+from garage_lite.core.disk.block.files import BlockCounts
+from garage_lite.core.disk.high_water import (
+    Mark,
+    older_metadata,
+    ran_last,
+    unknown_block_files,
+    unknown_packs,
+    write_mark,
+)
+from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.errors import DamagedRow, NodeError
+from garage_lite.core.ports import Files
+from garage_lite.core.tasks import in_background
+
+log = logging.getLogger(__name__)
+
+POLL_SECONDS: Final = 1.0
+
+
+class HighWaterMarks:
+    """The marks of a node. A data disk is written to only if blocks change, so it can sleep."""
+
+    def __init__(
+        self,
+        files: Files,
+        metadata_dir: str,
+        data_dirs: Sequence[DataDirectory],
+        store: MetadataStore,
+    ) -> None:
+        self.older: str | None = None
+        """Why the metadata is out of date, if `check` has found that."""
+        self._files = files
+        self._metadata_dir = metadata_dir
+        self._data_dirs = [each.path for each in data_dirs if not each.read_only]
+        self._store = store
+        self._is_writing = False
+
+    async def check(self, index: PackIndex, state: SmallState, *, was_snapshot: bool) -> None:
+        """Set `older`. Call it before the data directories are opened, which indexes new packs."""
+        files, directories = self._files, self._data_dirs
+        position = self._store.position[0], self._store.opened_at
+        is_new = not knows_directories(state)
+        try:
+            is_sealed = {pack: each.sealed for pack, each in index.states()}
+        except DamagedRow:  # which is a loss of its own
+            is_sealed = None
+
+        def find() -> str | None:
+            found = older_metadata(files, self._metadata_dir, directories, position)
+            if found is not None or ran_last(files, self._metadata_dir, position):
+                return found
+            if was_snapshot:
+                return "the metadata is a snapshot"
+            found = unknown_block_files(files, directories) if is_new else None
+            if found is not None or is_sealed is None or self._store.recorded_damage:
+                return found
+            return unknown_packs(files, directories, is_sealed)
+
+        self.older = await asyncio.to_thread(find)
+
+    @asynccontextmanager
+    async def running(self, losses: LossRecord, blocks: BlockCounts) -> AsyncIterator[None]:
+        """Maintain the marks. They keep showing older metadata until that loss is durable."""
+        await self._begin(losses)
+        async with in_background(self._follow(losses, blocks)):
+            yield
+
+    async def _begin(self, losses: LossRecord) -> None:
+        if not self._is_writing and (self.older is None or losses.is_saved):
+            self._is_writing = True
+            await self.advance(create=True)
+
+    async def advance(self, *, create: bool = False) -> None:
+        """Move the marks beyond every copy of the metadata that exists now."""
+        try:
+            await self._store.commit([], reserve=True)
+        except NodeError as error:
+            log.debug("the marks stay at the last record: %s", error.message)
+        await self._write(self._data_dirs, create=create, sync=True)
+
+    async def stopped(self) -> None:
+        """Record the final position. Call it after the store has been closed."""
+        await self._write(self._data_dirs, sync=True, has_stopped=True)
+
+    async def _follow(self, losses: LossRecord, blocks: BlockCounts) -> None:
+        position, changes = self._store.position, 0
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            await self._begin(losses)
+            if position != self._store.position:
+                position, before = self._store.position, changes
+                changes = blocks.written + blocks.deleted
+                await self._write(self._data_dirs if changes != before else ())
+
+    async def _write(
+        self,
+        data_dirs: Sequence[str],
+        *,
+        create: bool = False,
+        sync: bool = False,
+        has_stopped: bool = False,
+    ) -> None:
+        mark = Mark(*self._store.position, has_stopped)
+
+        def write() -> None:
+            for directory in (self._metadata_dir, *data_dirs):
+                write_mark(self._files, directory, mark, create=create, sync=sync)
+
+        if self._is_writing:
+            await asyncio.to_thread(write)

@@ -1,0 +1,181 @@
+"""The workers that notice losses, and do what follows from them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Collection
+from typing import Final
+
+from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.resync import deletion_rows
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker, reportable
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.errors import DiskFull, NodeError
+from garage_lite.core.health.losses import METADATA_KINDS, OBJECTS_MAX, Loss, LossKind
+from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.block.lost_blocks import LostBlocks
+from garage_lite.core.workers.block.references import (
+    restore_references,
+    unreadable_objects,
+    unreferenced_blocks,
+)
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
+
+log = logging.getLogger(__name__)
+
+POLL_SECONDS: Final = 1.0
+STEP_US: Final = 5_000
+STEP_ITEMS: Final = 256
+TRANQUILITY: Final = 2
+
+
+class LossWorker:
+    """Keeps the record of losses up to date, and runs the walks that follow a loss of rows."""
+
+    name = "Loss worker"
+
+    def __init__(
+        self,
+        tracker: LossTracker,
+        lost_blocks: LostBlocks,
+        store: BlockStore,
+        is_recovering: Callable[[], bool],
+        is_checking: Callable[[], bool],
+        check_blocks: Callable[[], None],
+    ) -> None:
+        """`check_blocks` starts a thorough presence check. `is_checking` says if one runs."""
+        self.tracker = tracker
+        self._lost_blocks = lost_blocks
+        self._store = store
+        self._is_recovering = is_recovering
+        self._is_checking = is_checking
+        self._check_blocks = check_blocks
+        self._pace = Tranquilizer()
+        self._walk: AsyncIterator[None] | None = None
+        self._round = tracker.round
+        self._checked_round: int | None = None
+        """The round in which the running presence check was started, if this worker started it."""
+
+    async def refresh(self) -> list[Loss]:
+        """Bring the record up to date as far as that is possible now, and return what to report."""
+        try:
+            await self._update()
+        except NodeError as error:
+            log.debug("losses are updated later: %s", error.message)
+        return reportable(self.tracker.record.open)
+
+    async def accept(self, kinds: Collection[LossKind]) -> list[Loss]:
+        """Accept the losses of these kinds, and return them."""
+        if LossKind.MISSING_BLOCKS in kinds and self.tracker.record.get(LossKind.MISSING_BLOCKS):
+            try:
+                await self._lost_blocks.accept()
+            except NodeError as error:
+                log.warning("The blocks are reported again after a restart: %s", error.message)
+        return await self.tracker.accept(kinds)
+
+    async def _update(self) -> None:
+        await self.tracker.update()
+        await self._lost_blocks.update(is_checking=self._is_checking())
+
+    async def work(self) -> StepResult:
+        clock = self._store.clock
+        if self._walk is None or self._round != self.tracker.round:
+            await self.refresh()
+            self._walk, self._round = self._follow_up(), self.tracker.round
+        begun_us = clock.monotonic_us()
+        walk, self._walk = self._walk, None  # after an error, it starts again
+        for _ in range(STEP_ITEMS):
+            try:
+                await anext(walk)
+            except StopAsyncIteration:
+                return IDLE
+            if clock.monotonic_us() - begun_us >= STEP_US:
+                break
+        self._walk = walk
+        rest_us = self._pace.rest_us(clock.monotonic_us() - begun_us, TRANQUILITY)
+        return StepResult(WorkerState.THROTTLED, rest_us)
+
+    async def _follow_up(self) -> AsyncIterator[None]:
+        tracker, begun = self.tracker, self.tracker.round
+        if self._is_recovering():
+            return
+        if FollowUp.RESTORE_REFERENCES in tracker.due:
+            async for _ in self._restore_references():
+                yield
+            if tracker.round == begun:
+                tracker.due.discard(FollowUp.RESTORE_REFERENCES)
+        if FollowUp.CHECK_BLOCKS in tracker.due:
+            self._follow_presence_check()
+        if FollowUp.RELEASE_BLOCKS in tracker.due and not self._is_indexing():
+            if not tracker.is_in_doubt:
+                async for _ in self._release_blocks():
+                    yield
+            elif tracker.kept is None:
+                async for _ in self._count_blocks():
+                    yield
+        try:
+            await tracker.forget_settled_damage()
+        except DiskFull:
+            log.debug("the accepted damage is cleared once the disk has room")
+
+    def _is_indexing(self) -> bool:
+        files = self._store.files
+        return isinstance(files, PackedBlocks) and bool(files.rescan.waiting)
+
+    def _follow_presence_check(self) -> None:
+        if self._checked_round != self.tracker.round:
+            self._checked_round = self.tracker.round
+            self._check_blocks()
+        elif not self._is_checking():
+            self._checked_round = None
+            self.tracker.due.discard(FollowUp.CHECK_BLOCKS)
+
+    async def _restore_references(self) -> AsyncIterator[None]:
+        restored = count = 0
+        async for some in restore_references(self._store):
+            restored += some
+            yield
+        if restored:
+            log.warning("%s restored.", format_count(restored, "lost block reference"))
+        names: list[str] = []
+        async for name in unreadable_objects(self._store.tables):
+            count += name is not None
+            if name is not None and len(names) < OBJECTS_MAX:
+                names.append(name)
+            yield
+        record = self.tracker.record
+        kind = next((loss.kind for loss in record.open if loss.kind in METADATA_KINDS), None)
+        if kind is not None and names:
+            await record.record(Loss(kind, 0, (), tuple(names), count))
+
+    async def _count_blocks(self) -> AsyncIterator[None]:
+        count = size = 0
+        async for blocks in unreferenced_blocks(self._store):
+            count += len(blocks)
+            size += sum(self._store.files.stored_size(block) or 0 for block in blocks)
+            yield
+        self.tracker.kept = count, size
+
+    async def _release_blocks(self) -> AsyncIterator[None]:
+        """Queue the blocks that nothing refers to for deletion after the usual delay."""
+        store, count = self._store, 0
+        async for blocks in unreferenced_blocks(store):
+            if self.tracker.is_in_doubt:
+                return
+            if blocks:
+                now_us = store.clock.now_us()
+                await store.write([row for one in blocks for row in deletion_rows(one, now_us)])
+                count += len(blocks)
+            yield
+        self.tracker.due.discard(FollowUp.RELEASE_BLOCKS)
+        self.tracker.kept = None
+        if count:
+            log.info("%s without a reference will be deleted.", format_count(count, "block"))
+
+    async def wait(self) -> None:
+        await asyncio.sleep(POLL_SECONDS)
+
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(queue_length=len(self.tracker.due))

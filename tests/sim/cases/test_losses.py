@@ -1,0 +1,506 @@
+"""Tests that a loss is noticed, deletes nothing, and stays until the owner accepts it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
+
+import pytest
+from blake3 import blake3
+
+from garage_lite.core.block.markers import MARKER_NAME, POSITION_NAME
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.disk.losses import record_loss
+from garage_lite.core.errors import DiskFull
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.table.schema import Update
+from garage_lite.core.workers.block.repair import BlockCountRepair
+from garage_lite.node import Node
+from tests.sim.cases.test_conditional import BUCKET
+from tests.sim.cases.test_space import BLOCK, content, delete, fill, get, limit, put
+from tests.sim.harness.blocks import DATA, packs, stored_blocks
+from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.disk import PAGE_BYTES
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimLoop, run
+
+META = "/node/meta"
+METALOG = f"{META}/metalog"
+PAST_DELAYS = 25 * 60
+"""Seconds in which a cascade runs and an unreferenced block is deleted."""
+OLDER, MISSING = LossKind.OLDER_METADATA, LossKind.MISSING_BLOCKS
+
+
+def simulate(
+    test: Callable[[Cluster], Coroutine[Any, Any, None]], nodes: int = 1, copies: int = 1
+) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3, nodes=nodes, copies=copies, block_bytes=BLOCK)
+        await cluster.start()
+        row = Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
+        await cluster.nodes[0].run(lambda node: node.tables.write([row]))
+        await asyncio.sleep(12)
+        await test(cluster)
+        for node in cluster.up():
+            await node.stop()
+
+    run(main(), 3)
+
+
+def running(sim: SimNode) -> Node:
+    assert sim.running is not None
+    return sim.running
+
+
+def kinds(sim: SimNode) -> set[LossKind]:
+    return {loss.kind for loss in running(sim).losses.open}
+
+
+def named(sim: SimNode, kind: LossKind = MISSING) -> set[int]:
+    loss = running(sim).losses.get(kind)
+    return {int(name.rpartition("/")[2]) for name in loss.objects} if loss else set()
+
+
+async def on(sim: SimNode, call: Callable[[Node], object]) -> None:
+    async def work(node: Node) -> None:
+        call(node)
+
+    await sim.run(work)
+
+
+async def start(sim: SimNode, seconds: float = 15) -> None:
+    """Start a node as the server does, and let its checks finish."""
+    await sim.start()
+    await on(sim, lambda node: node.background.check_presence())
+    await asyncio.sleep(seconds)
+
+
+async def restart(sim: SimNode) -> None:
+    await sim.stop()
+    await start(sim)
+
+
+async def accept(sim: SimNode) -> None:
+    await sim.run(lambda node: node.background.losses.accept(set(LossKind)))
+
+
+async def put_all(sim: SimNode, numbers: range, size: int = BLOCK) -> None:
+    for number in numbers:
+        await put(sim, number, size)
+
+
+def contents(files: SimFiles, directory: str) -> dict[str, bytes]:
+    names = (name for name in files.names(directory) if not name.endswith("/"))
+    return {name: read_whole(files, f"{directory}/{name}", MIB) or b"" for name in names}
+
+
+def put_back(files: SimFiles, saved: dict[str, bytes], directory: str = METALOG) -> None:
+    for name in contents(files, directory):
+        files.remove(f"{directory}/{name}")
+    for name, data in saved.items():
+        replace_whole(files, directory, name, data)
+
+
+async def snapshot(sim: SimNode) -> dict[str, bytes]:
+    return contents(sim.files, await sim.run(lambda node: node.metadata.snapshot("s", "/node/s")))
+
+
+async def stopped_copy(sim: SimNode) -> dict[str, bytes]:
+    await sim.stop()
+    saved = contents(sim.files, METALOG)
+    await start(sim)
+    return saved
+
+
+def as_if_by_the_release(files: SimFiles) -> None:
+    for directory in (META, DATA):
+        files.remove(f"{directory}/{POSITION_NAME}")
+
+
+async def go_back(sim: SimNode, saved: dict[str, bytes]) -> None:
+    await sim.stop()
+    put_back(sim.files, saved)
+    await start(sim)
+
+
+@pytest.mark.parametrize("copy", [snapshot, stopped_copy])
+@pytest.mark.parametrize("marks", ["all", "on the data disk", "none"])
+def test_older_metadata_is_a_loss(
+    copy: Callable[[SimNode], Awaitable[dict[str, bytes]]], marks: str
+) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put(sim, 0)
+        saved = await copy(sim)
+        await put(sim, 1)
+        await sim.stop()
+        put_back(sim.files, saved)
+        if marks == "none":
+            as_if_by_the_release(sim.files)
+        elif marks == "on the data disk":
+            put_back(sim.files, {}, META)
+        await sim.start()
+        assert kinds(sim) == {OLDER}
+        await restart(sim)
+        assert kinds(sim) == {OLDER}
+        await accept(sim)
+        await restart(sim)
+        assert not kinds(sim)
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("has_marks", [True, False])
+@pytest.mark.parametrize("has_packs", [True, False])
+def test_new_metadata_beside_old_blocks_is_a_loss(has_marks: bool, has_packs: bool) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        if not has_packs:
+            await sim.stop()
+            cluster.empty(0)
+            sim.is_on_trial = True
+            await cluster.start()
+        await sim.run(lambda node: node.storage.blocks.store.files.put(*block(), **AS_IS))
+        await sim.stop()
+        if not has_marks:
+            as_if_by_the_release(sim.files)
+        put_back(sim.files, {})
+        put_back(sim.files, {}, META)
+        replace_whole(sim.files, DATA, MARKER_NAME, b"")
+        await cluster.start()
+        await asyncio.sleep(5)
+        assert [(loss.kind, loss.is_final) for loss in running(sim).losses.open] == [(OLDER, True)]
+
+    def block() -> tuple[Any, list[bytes]]:
+        return blake3(content(0, KIB)).digest(), [content(0, KIB)]
+
+    simulate(test)
+
+
+AS_IS = {"compress": False, "verify": True}
+
+
+@pytest.mark.parametrize("power", [False, True])
+@pytest.mark.parametrize("delay", [0.0001, 0.001, 0.01, 0.02])
+def test_a_crash_during_uploads_is_no_loss(power: bool, delay: float) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        for round_ in range(3):
+            uploads = asyncio.ensure_future(put_all(sim, range(100 * round_, 999), 20 * BLOCK))
+            await asyncio.sleep(delay)
+            sim.kill(power=power)
+            await asyncio.gather(uploads, return_exceptions=True)
+            await start(sim, 3)
+            assert not kinds(sim)
+
+    simulate(test)
+
+
+def test_marks_that_are_out_of_date_or_damaged_are_no_loss() -> None:
+    """An older release leaves the marks as they were."""
+
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await sim.stop()
+        marks = {at: contents(sim.files, at)[POSITION_NAME] for at in (META, DATA)}
+        for mark in (None, b"", b"\xff" * 29):
+            await start(sim, 1)
+            assert not kinds(sim)
+            await put(sim, sim.boots)
+            await sim.stop()
+            for directory, old in marks.items():
+                replace_whole(sim.files, directory, POSITION_NAME, old if mark is None else mark)
+        await start(sim, 1)
+        assert not kinds(sim)
+
+    simulate(test)
+
+
+def test_metadata_changes_let_the_data_disk_sleep() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        calls: list[tuple[str, str]] = []
+        sim.files.fail_if(lambda call, path: calls.append((call, path)) or 0)
+        await put(sim, 0, 100)
+        await asyncio.sleep(60)
+        marked = {path for _, path in calls if path.endswith(POSITION_NAME)}
+        assert marked == {f"{META}/{POSITION_NAME}"}
+
+    simulate(test)
+
+
+def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put_all(sim, range(2))
+        saved = await snapshot(sim)
+        await put_all(sim, range(2, 6))
+        await sim.stop()
+        newest = contents(sim.files, METALOG)
+        put_back(sim.files, saved)
+        await start(sim)
+        background = running(sim).background
+        assert background.losses.tracker.kept == (4, 4 * BLOCK)
+        await sim.run(lambda _: background.scrub.command("start"))
+        repair = BlockCountRepair(background.store, background.resync)
+        await on(sim, lambda _: background.runner.add(repair))
+        await asyncio.sleep(PAST_DELAYS)
+        assert repair.counted
+        await go_back(sim, newest)
+        assert [await get(sim, n) for n in range(6)] == [content(n, BLOCK) for n in range(6)]
+
+        await go_back(sim, saved)
+        await accept(sim)
+        await restart(sim)
+        await cluster.until(lambda: len(stored_blocks(sim)) == 2, 11 * 60)
+        assert await get(sim, 1) == content(1, BLOCK)
+
+    simulate(test)
+
+
+def test_a_full_node_frees_what_is_deleted_and_the_rest_on_acceptance() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await limit(sim)
+        await put_all(sim, range(2), 4 * BLOCK)
+        saved = await snapshot(sim)
+        await fill(sim, first=2)
+        await go_back(sim, saved)
+        count = len(stored_blocks(sim))
+        with pytest.raises(DiskFull, match="until the owner accepts a loss"):
+            await put(sim, 99, 8 * BLOCK)
+        await delete(sim, 0)
+        await asyncio.sleep(120)
+        assert len(stored_blocks(sim)) == count - 4
+        await accept(sim)
+        await cluster.until(lambda: len(stored_blocks(sim)) == 4, 60)
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("size", [BLOCK, 3 * PAGE_BYTES])
+def test_holes_are_missing_blocks(size: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put_all(sim, range(7), size)
+        await restart(sim)
+        saved = await snapshot(sim)
+        await delete(sim, 2)
+        await asyncio.sleep(PAST_DELAYS)
+        await sim.stop()
+        put_back(sim.files, saved)
+        await sim.start()
+        assert running(sim).background.is_checking()
+        await cluster.until(lambda: not running(sim).background.is_checking())
+        await asyncio.sleep(5)
+        assert (kinds(sim), named(sim)) == ({OLDER, MISSING}, {2})
+
+    simulate(test)
+
+
+def lose_block(sim: SimNode, number: int) -> tuple[str, bytes]:
+    """Remove the pack that has an object's first block, and return its path and content."""
+    found = packs(sim.files).items()
+    path, inode = next(one for one in found if content(number, KIB) in one[1].content)
+    data = bytes(inode.content)
+    sim.files.remove(path)
+    return path, data
+
+
+async def one_pack_each(sim: SimNode, count: int) -> None:
+    for number in range(count):
+        await put(sim, number, BLOCK)
+        await restart(sim)
+
+
+@pytest.mark.parametrize("remedy", ["put back", "upload", "delete"])
+def test_a_lost_pack_is_a_loss_until_its_objects_are_whole(remedy: str) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await one_pack_each(sim, 3)
+        await sim.stop()
+        path, data = lose_block(sim, 1)
+        await start(sim)
+        assert (kinds(sim), named(sim)) == ({MISSING}, {1})
+        await sim.stop()
+        await sim.start()
+        for _ in range(20):
+            assert named(sim) == {1}
+            await asyncio.sleep(1)
+        if remedy == "put back":
+            await sim.stop()
+            replace_whole(sim.files, *path.rsplit("/", 1), data)
+            await start(sim)
+        else:
+            await (put(sim, 1, BLOCK) if remedy == "upload" else delete(sim, 1))
+        await cluster.until(lambda: not kinds(sim), 90)
+
+    simulate(test)
+
+
+def test_only_further_blocks_are_a_loss_after_acceptance() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await one_pack_each(sim, 2)
+        await sim.stop()
+        lose_block(sim, 0)
+        await start(sim)
+        await accept(sim)
+        await restart(sim)
+        await asyncio.sleep(300)
+        assert not kinds(sim)
+        await sim.stop()
+        file = sim.files.open(next(iter(packs(sim.files))), OpenMode.UPDATE)
+        file.truncate(PAGE_BYTES)
+        file.close()
+        await start(sim)
+        assert 1 in named(sim)
+
+    simulate(test)
+
+
+def damage_log(sim: SimNode, text: bytes) -> None:
+    """Flip a bit in the first record that contains `text`."""
+    logs = (one for one in sorted(sim.files.disk.paths().items()) if "/log-" in one[0])
+    path, inode = next(one for one in logs if text in one[1].content)
+    sim.files.rot(path, inode.content.index(text))
+
+
+async def lose_a_record(sim: SimNode, writer: SimNode) -> None:
+    await sim.run(lambda node: node.metadata.flush())
+    await put_all(writer, range(4), 100)
+    await asyncio.sleep(2)
+    sim.kill(power=False)
+    damage_log(sim, content(1, 100))
+
+
+def test_a_damaged_log_is_a_loss_on_a_single_node(caplog: pytest.LogCaptureFixture) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await lose_a_record(sim, sim)
+        await sim.start()
+        assert kinds(sim) == {LossKind.DAMAGED_WAL}
+        await asyncio.sleep(60)
+        await restart(sim)
+        assert kinds(sim) == {LossKind.DAMAGED_WAL}
+        assert any(name.endswith(".damaged") for name in sim.files.names(METALOG))
+        paused = [one.name for one in running(sim).background.runner.status() if is_paused(one)]
+        assert len(paused) == 4 and "Tombstone worker" in paused
+        await accept(sim)
+        await asyncio.sleep(5)
+        assert not any(map(is_paused, running(sim).background.runner.status()))
+        await restart(sim)
+        assert not (kinds(sim) or running(sim).metadata.status().damage)
+
+    def is_paused(status: Any) -> bool:
+        return any("paused while" in line for line in status.progress.freeform)
+
+    caplog.set_level("INFO")
+    simulate(test)
+    assert "peers" not in caplog.text
+
+
+@pytest.mark.parametrize("harm", ["log", "snapshot", "repair"])
+def test_what_the_peers_restore_is_no_loss(harm: str) -> None:
+    async def test(cluster: Cluster) -> None:
+        sim, other, third = cluster.nodes
+        saved = await snapshot(sim)
+        if harm == "log":
+            await lose_a_record(sim, other)
+        else:
+            await put_all(other, range(4), 100)
+            await sim.stop()
+        if harm == "snapshot":
+            put_back(sim.files, saved)
+        elif harm == "repair":
+            record_loss(sim.files, META, Loss(LossKind.ROWS_LOST, 1))
+        await third.stop()
+        await start(sim, 60)
+        assert [loss.is_final for loss in running(sim).losses.open] == [False]
+        await start(third)
+        await cluster.until(lambda: not kinds(sim), 300)
+        assert running(sim).background.losses.tracker.last_recovery is not None
+        await restart(sim)
+        assert not kinds(sim)
+
+    simulate(test, nodes=3, copies=3)
+
+
+def test_a_loss_on_two_of_three_copies_stays() -> None:
+    async def test(cluster: Cluster) -> None:
+        first, second, third = cluster.nodes
+        saved = [await snapshot(sim) for sim in (first, second)]
+        await third.stop()
+        await put(first, 0)
+        for sim, older in zip((first, second), saved, strict=True):
+            await sim.stop()
+            put_back(sim.files, older)
+        for sim in cluster.nodes:
+            await sim.start()
+        await asyncio.sleep(PAST_DELAYS)
+        final = [sim for sim in (first, second) if kinds(sim) == {OLDER}]
+        assert final and all(len(stored_blocks(sim)) == 4 for sim in final)
+
+    simulate(test, nodes=3, copies=3)
+
+
+def test_acceptance_keeps_the_blocks_of_objects_whose_rows_are_on_another_node() -> None:
+    async def test(cluster: Cluster) -> None:
+        row = bytes((Table.OBJECT, BUCKET.id[0])) + BUCKET.id
+        (home,) = running(cluster.nodes[0]).tables.replicas(row)
+        sim = next(one for one in cluster.nodes if one.id != home)
+        saved = await snapshot(sim)
+        await put_all(sim, range(4), 4 * BLOCK)
+        assert stored_blocks(sim)
+        await go_back(sim, saved)
+        await asyncio.sleep(60)
+        assert [loss.is_final for loss in running(sim).losses.open] == [True]
+        await accept(sim)
+        await asyncio.sleep(PAST_DELAYS)
+        assert [await get(sim, n) for n in range(4)] == [content(n, 4 * BLOCK) for n in range(4)]
+
+    simulate(test, nodes=2, copies=1)
+
+
+@pytest.mark.parametrize("copies_lost", [1, 3])
+def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        sim = cluster.nodes[0]
+        await put(sim, 5, BLOCK)
+        await asyncio.sleep(5)
+        for each in cluster.nodes:
+            await each.stop()
+        for each in cluster.nodes[:copies_lost]:
+            lose_block(each, 5)
+        await start(sim, 60)
+        assert not kinds(sim), "the nodes that are down may have it"
+        for each in cluster.nodes[1:]:
+            await start(each)
+        await asyncio.sleep(300)
+        assert named(sim) == ({5} if copies_lost == 3 else set())
+
+    simulate(test, nodes=3, copies=3)
+
+
+def test_listed_objects_whose_rows_are_gone_are_named() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put(sim, 0, 100)
+        await put(sim, 1, BLOCK)
+        for table in (Table.INLINE, Table.PAGE):
+            await sim.run(
+                lambda node, table=table: node.metadata.drop_partition(table, BUCKET.id[0])
+            )
+        await put(sim, 2, 100)
+        await put(sim, 3, BLOCK)
+        await sim.run(lambda node: node.losses.record(Loss(LossKind.DAMAGED_WAL, 1)))
+        await asyncio.sleep(15)
+        assert named(sim, LossKind.DAMAGED_WAL) == {0, 1}
+
+    simulate(test)
