@@ -264,20 +264,32 @@ async def _start_services(
         uploads=uploads,
         copies=Copies(storage, objects, uploads),
         listing=Listing(tables),
-        buckets=Buckets(
-            tables,
-            clock,
-            entropy,
-            allow_punycode=config.allow_punycode,
-            holds_items=k2v.holds_any,
-            replicas=replicas,
-            features=features,
-            initial_documents=lambda: new_bucket_documents(
-                directory.setting, features.require_storable
-            ),
-        ),
+        buckets=_buckets(config, storage, directory, k2v, replicas, features),
         keys=AccessKeys(tables, directory, clock, entropy),
         k2v=k2v,
+    )
+
+
+def _buckets(
+    config: Config,
+    storage: Storage,
+    directory: CatalogCache,
+    k2v: K2v,
+    replicas: BucketFlush,
+    features: FeatureGate,
+) -> Buckets:
+    tables, clock, entropy = storage.tables, storage.clock, storage.entropy
+    return Buckets(
+        tables,
+        clock,
+        entropy,
+        allow_punycode=config.allow_punycode,
+        holds_items=k2v.holds_any,
+        replicas=replicas,
+        features=features,
+        initial_documents=lambda: new_bucket_documents(
+            directory.setting, features.require_storable
+        ),
     )
 
 

@@ -11,13 +11,13 @@ _NODE: Final = value_option("--node", "NODE", "Only this node: id or unique pref
 LOSSES: Final = (
     command(
         "loss list",
-        "List the losses that have not been accepted, with the affected objects",
+        "List unaccepted losses and the affected objects",
         _NODE,
         run="remote.losses:list_losses",
     ),
     command(
         "loss accept",
-        "Accept losses, which releases the blocks and the backup that are kept for them",
+        "Accept losses, and release the blocks and backup kept for them",
         _NODE,
         Option(
             ("--kind",), "Only this kind, as `loss list` names it; may be repeated", "KIND", True

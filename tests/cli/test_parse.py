@@ -29,6 +29,7 @@ key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-e
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge
+loss list/accept
 meta snapshot/compact
 notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status
 mirror add/set/run/status/remove

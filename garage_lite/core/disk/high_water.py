@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from garage_lite.core.block.markers import POSITION_NAME
-from garage_lite.core.block.pack_format import FOLDER, MAGIC, pack_path
+from garage_lite.core.block.pack_format import MAGIC, pack_path
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
 from garage_lite.core.disk.pack.blocking_io import list_packs
@@ -135,7 +135,7 @@ def unknown_packs(
         except OSError:  # opening the directory reports it
             continue
         if count > allowed:
-            return f"{directory}/{FOLDER} has blocks that were written with newer metadata"
+            return f"{directory} has blocks that were written with newer metadata"
     return None
 
 

@@ -93,7 +93,7 @@ FAILS_WRITES: Final = frozenset(
     }
 )
 """Kinds with which writes to a node can always fail. See `HealthCondition.fails_writes`."""
-_KIND_OF_LOSS: Final = {
+KIND_OF_LOSS: Final = {
     LossKind.DAMAGED_WAL: ConditionKind.WAL_DAMAGED,
     LossKind.DAMAGED_METADATA: ConditionKind.METADATA_DAMAGED,
     LossKind.ROWS_LOST: ConditionKind.ROWS_LOST,
@@ -351,7 +351,7 @@ def loss_condition(loss: Loss, node: str, name: str) -> HealthCondition:
     }
     if loss.kind is LossKind.MISSING_BLOCKS:
         detail["count"] = loss.block_count
-    return HealthCondition(_KIND_OF_LOSS[loss.kind], node, detail)
+    return HealthCondition(KIND_OF_LOSS[loss.kind], node, detail)
 
 
 def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from garage_lite.core.health.conditions import (
     MOMENTARY,
+    REFUSES_WRITES,
     REPORTER_KINDS,
     ConditionKind,
     HealthCondition,
@@ -94,8 +95,8 @@ def new_events(
 
 
 def _for_log(condition: HealthCondition) -> HealthCondition:
-    """Return a condition with the names of fewer objects."""
-    detail = dict(condition.detail)
+    """Return a condition with fewer names, and without what changes while it lasts."""
+    detail = {name: value for name, value in condition.detail.items() if name != REFUSES_WRITES}
     if "objects" in detail:
         names = detail["objects"][:OBJECTS_MAX]
         detail["objects"] = [_shortened(name) for name in names]

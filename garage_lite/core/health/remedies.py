@@ -13,7 +13,12 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple
 
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import (
+    KIND_OF_LOSS,
+    LOSES_COPIES,
+    ConditionKind,
+    HealthCondition,
+)
 from garage_lite.core.health.losses import LossKind
 
 
@@ -114,8 +119,9 @@ def _after_loss(condition: HealthCondition) -> Iterator[RemedyAction]:
     """Yield the ways to get lost objects back, and the action that accepts their loss."""
     if condition.detail.get("keepsBlocks"):
         yield RemedyAction("accept_for_space")
-    kind = condition.detail.get("loss")
-    if kind is None:
+    kind = next((k.value for k, shown in KIND_OF_LOSS.items() if shown is condition.kind), None)
+    # Missing blocks and damaged metadata are also reported while they are no unaccepted loss.
+    if kind is None or (condition.kind in LOSES_COPIES and "loss" not in condition.detail):
         return
     accept = (AdminCall("AcceptLosses", {"node": condition.node, "body": {"kinds": [kind]}}),)
     if kind == LossKind.REPAIRED.value:

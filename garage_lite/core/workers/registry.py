@@ -66,7 +66,6 @@ class Workers:
         minute_of_day: Callable[[int], int],
     ) -> None:
         """`minute_of_day(now_us)` returns the local time, which bandwidth schedules use."""
-        tables = store.tables
         self.store = store
         self.marks = marks
         self._layout = layout
@@ -97,7 +96,28 @@ class Workers:
         self.drain = DrainWatch(store, layout)
         self.runner.add(self.drain)
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
-        in_doubt = losses.is_any_in_doubt
+        self._add_table_workers(blocks, sync, state, node, boot, losses.is_any_in_doubt)
+        self._add_space_workers(blocks, sync, state)
+        self.losses = LossWorker(
+            losses,
+            LostBlocks(self.resync, losses.record, state),
+            store,
+            self.is_recovering,
+            self._is_presence_check_running,
+            partial(self.check_presence, thorough=True),
+        )
+        self.runner.add(self.losses)
+
+    def _add_table_workers(
+        self,
+        blocks: BlockCoordinator,
+        sync: AntiEntropy,
+        state: NodeState,
+        node: NodeId,
+        boot: bytes,
+        in_doubt: Callable[[], bool],
+    ) -> None:
+        store, tables, layout = self.store, self.store.tables, self._layout
         self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
@@ -114,16 +134,6 @@ class Workers:
         self.snapshot_hold = SnapshotHold(store, state, self.runner)
         early = EarlyCascadeWorker(tables, cascades, blocks.leases, store.clock)
         self.runner.add(early, paused_while=self._recovering.may_have_stale_rows)
-        self._add_space_workers(blocks, sync, state)
-        self.losses = LossWorker(
-            losses,
-            LostBlocks(self.resync, losses.record, state),
-            store,
-            self.is_recovering,
-            self._is_presence_check_running,
-            partial(self.check_presence, thorough=True),
-        )
-        self.runner.add(self.losses)
 
     def _add_space_workers(
         self, blocks: BlockCoordinator, sync: AntiEntropy, state: NodeState

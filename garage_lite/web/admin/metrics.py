@@ -340,12 +340,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         ("memory_bytes", "Anonymous memory of this process", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)
-    losses = {loss.kind for loss in reportable(context.background.losses.tracker.record.open)}
-    page.gauges(
-        "garage_lite_unaccepted_loss",
-        "Whether this node has a loss of this kind that its owner has not accepted",
-        [({"kind": kind.value}, int(kind in losses)) for kind in LossKind],
-    )
+    _losses(page, context)
     backups = BackupRecord() if context.backups is None else context.backups.record
     page.gauge(
         "garage_lite_backup_last_success_timestamp_seconds",
@@ -373,6 +368,15 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     page.counter(name, info, sources.dropped_spans)
     name, info = "garage_lite_event_loop_lag", "Event loop lag"
     page.histogram(name, info, sources.loop_lag)
+
+
+def _losses(page: Exposition, context: AdminContext) -> None:
+    losses = {loss.kind for loss in reportable(context.background.losses.tracker.record.open)}
+    page.gauges(
+        "garage_lite_unaccepted_loss",
+        "Whether this node has a loss of this kind that its owner has not accepted",
+        [({"kind": kind.value}, int(kind in losses)) for kind in LossKind],
+    )
 
 
 def _budgets(page: Exposition, context: AdminContext) -> None:

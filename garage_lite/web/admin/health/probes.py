@@ -54,15 +54,7 @@ async def observe(context: AdminContext) -> Observations:
     disks = await asyncio.to_thread(_disks, context)
     keys = await context.storage.keyring.status()
     losses, tracker = await context.background.losses.refresh(), context.background.losses.tracker
-    # Read this first: a check that finishes later may queue blocks that the count does not see.
-    is_checking = context.background.is_checking()
-    try:
-        missing = await missing_blocks(context.background.resync)
-    except NodeError as error:
-        log.debug("missing blocks cannot be counted: %s", error.message)
-        missing, is_checking = MissingBlocks(context.background.resync.persistent_errors, 0), True
-    if len(context.known) == 1:  # no node exists that a waiting block could come from
-        missing = MissingBlocks(sum(missing), 0)
+    missing, is_checking = await _missing_blocks(context)
     history = context.layout.history
     up = context.up
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
@@ -118,6 +110,20 @@ async def observe(context: AdminContext) -> Observations:
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
     )
+
+
+async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
+    """Return the missing blocks, and whether there may be more."""
+    # Read this first: a check that finishes later may queue blocks that the count does not see.
+    is_checking = context.background.is_checking()
+    try:
+        missing = await missing_blocks(context.background.resync)
+    except NodeError as error:
+        log.debug("missing blocks cannot be counted: %s", error.message)
+        missing, is_checking = MissingBlocks(context.background.resync.persistent_errors, 0), True
+    if len(context.known) == 1:  # no node exists that a waiting block could come from
+        missing = MissingBlocks(sum(missing), 0)
+    return missing, is_checking
 
 
 def _limit(context: AdminContext) -> LimitStatus | None:
@@ -238,7 +244,8 @@ def safety(
     intact = without({problem.node for problem in problems if problem.kind in LOSES_COPIES})
     able = without({problem.node for problem in problems if problem.fails_writes})
     # A node that distrusts its clock or its id refuses its own clients, whatever the quorum is.
-    refuses_clients = context.cluster.has_duplicate_id() or any(
+    runs_twice = context.mesh is not None and context.mesh.warnings.has_duplicate_id()
+    refuses_clients = runs_twice or any(
         problem.kind is ConditionKind.CLOCK_WRONG and problem.fails_writes for problem in problems
     )
     behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}

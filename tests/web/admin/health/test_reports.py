@@ -108,6 +108,13 @@ async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tm
     assert await verdicts(lone.context) == ALL_WELL, "storing the content again repairs it"
 
 
+async def until_loss_is_checked(background):
+    """A lost block is followed by a thorough check of the others."""
+    await until(lambda: background.resync.persistent_errors)
+    assert await background.losses.refresh()
+    await until(lambda: not background.is_checking())
+
+
 async def test_missing_blocks_are_found_after_a_start(lone):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
@@ -116,7 +123,7 @@ async def test_missing_blocks_are_found_after_a_start(lone):
     background.check_presence()
     assert await verdicts(lone.context) == ({"checking"}, "healthy", "warn")
     background.start()
-    await until(lambda: not background.is_checking())
+    await until_loss_is_checked(background)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
@@ -130,6 +137,7 @@ async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone):
     await until(lambda: background.resync.persistent_errors)
     await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
     await until(lambda: background.resync.failed == 2)
+    await until_loss_is_checked(background)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
