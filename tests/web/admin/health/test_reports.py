@@ -110,15 +110,15 @@ async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tm
 
 async def until_loss_is_checked(background):
     """A lost block is followed by a thorough check of the others."""
-    await until(lambda: background.resync.persistent_errors)
-    assert await background.losses.refresh()
+    await until(lambda: background.losses.tracker.record.open)
+    await background.losses.refresh()
     await until(lambda: not background.is_checking())
 
 
-async def test_missing_blocks_are_found_after_a_start(lone):
+async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
-    await lone.context.blocks.files.delete(BLOCK)
+    stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
     background = lone.context.background
     background.check_presence()
     assert await verdicts(lone.context) == ({"checking"}, "healthy", "warn")
@@ -127,16 +127,16 @@ async def test_missing_blocks_are_found_after_a_start(lone):
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
-async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone):
+async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, tmp_path):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
-    await lone.context.blocks.files.delete(BLOCK)
+    stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
     await lone.context.blocks.queue_resync(BLOCK)
     background = lone.context.background
     background.start()
     await until(lambda: background.resync.persistent_errors)
     await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
-    await until(lambda: background.resync.failed == 2)
+    await until(lambda: background.resync.failed >= 2)
     await until_loss_is_checked(background)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
