@@ -103,6 +103,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/test_cluster_key.py",
         "tests/cli/export/test_encrypted.py",
         "tests/cli/test_bucket_purge.py",
+        "tests/cli/test_vault_commands.py",
         "tests/cli/test_bucket_restore.py::test_a_real_node_goes_back_in_time",
         "tests/cli/export/test_running_node.py",
         "tests/core/store/listing/test_prefix_skip.py::test_pages_of_versions_are_those_of_all_rows",

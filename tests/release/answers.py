@@ -84,18 +84,23 @@ def parse_xml(data):
     return stack[0][0]
 
 
-def differences(recorded, actual, where=""):
-    """Yield each place where `actual` lacks or changes a recorded value. New fields are allowed."""
+def differences(recorded, actual, where="", *, is_vault=False):
+    """Yield each place where `actual` lacks or changes a recorded value. New fields are allowed.
+
+    In a vault, the date of a current version's lock advances with the clock.
+    """
     if isinstance(recorded, dict) and isinstance(actual, dict):
         for name, value in recorded.items():
             if name in actual:
-                yield from differences(value, actual[name], f"{where}/{name}")
+                yield from differences(value, actual[name], f"{where}/{name}", is_vault=is_vault)
             else:
                 yield f"{where}/{name} is missing"
     elif isinstance(recorded, list) and isinstance(actual, list) and len(recorded) == len(actual):
         for index, pair in enumerate(zip(recorded, actual, strict=True)):
             yield from differences(*pair, f"{where}/{index}")
-    elif recorded != actual:
+    elif recorded != actual and not (
+        is_vault and where.endswith("-retain-until-date") and actual > recorded
+    ):
         yield f"{where} was {recorded!r} and is now {actual!r}"
 
 
@@ -105,7 +110,9 @@ def changed_answers(node, manifest):
         f"{entry['request']}: {difference}"
         for entry in manifest["answers"]
         for difference in differences(
-            entry["answer"], describe(send(node, manifest["credentials"], entry["request"]))
+            entry["answer"],
+            describe(send(node, manifest["credentials"], entry["request"])),
+            is_vault=entry["request"].get("user") == "vault",
         )
     ]
 

@@ -84,6 +84,7 @@ def check_presets(client):
     client.node.cli("bucket", "remove-preset", "homes", "--key", "alice", "--prefix", "shared/")
     assert client.status("GET", "/homes/shared/note", user="alice") == 403
     assert client.status("GET", "/homes/alice/new", user="alice") == 200
+    assert "Vault:" in client.node.cli("bucket", "info", "vault")
     vault = client.admin("CreateVault", {"globalAlias": "vault"})
     assert vault["key"]["accessKeyId"] == client.credentials["keys"]["vault"][0]
     assert client.status("PUT", "/vault/new", b"new", user="vault") == 200

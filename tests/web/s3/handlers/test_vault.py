@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.cluster.agreed_time import AgreedTime
-from garage_lite.core.errors import InvalidRetentionPeriod
+from garage_lite.core.errors import DiskFull, InvalidRetentionPeriod
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
@@ -276,6 +276,19 @@ async def test_no_clock_shortens_the_days_of_a_deleted_version(w, deletion, is_a
         assert await w.remove(version) == 403
     await w.wait(2.1)
     assert "k" not in await w.all_versions()
+
+
+async def test_the_lock_needs_no_room_on_the_disk(w, old, monkeypatch):
+    async def full(*arguments, **options):
+        raise DiskFull
+
+    with monkeypatch.context() as patch:
+        patch.setattr(w.tables.replica, "apply", full)
+        w.clock.offset_s += 100 * DAY_S
+        w.monotonic_s += 100 * DAY_S
+        await w.tables.agreed_time.record()
+        assert await w.shown() == ("COMPLIANCE", DAYS)
+        assert await w.remove(old, headers=BYPASS) == 403
 
 
 async def test_the_days_before_a_restart_count(w, old):
