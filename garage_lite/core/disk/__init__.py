@@ -6,6 +6,7 @@ peers or clients.
     growth       which writes a node without space still accepts
     losses       the file that records unaccepted losses
     high_water   detects that the metadata is older than at the last run
+    footprints   what this node stores for the buckets that have a quota
     fs           file system primitives and Linux system information
     lsm          the metadata store: file I/O and background work of the LSM tree
     block        the data directories, and blocks that have a file each

@@ -14,6 +14,7 @@ from typing import Final
 
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA, StorageSpace
+from garage_lite.core.disk.footprints import Footprints
 from garage_lite.core.disk.growth import Row, adds_content, adds_tombstones, is_control, is_deletion
 from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
@@ -71,6 +72,7 @@ class Replica:
         self.latest: View = LatestView(store)
         self.durable: View = store
         self.ranges = store.listing_observer = RangeReads(store)
+        self.footprints = Footprints(store)
         self.cascades = asyncio.Event()
         """Set whenever a commit may have queued work for the cascade worker."""
         self.counts = TableMetrics()

@@ -7,6 +7,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     uploads        multipart uploads and their parts
     buckets        buckets, aliases and the phases of bucket deletion
     counters       usage counters of a bucket
+    quotas         what counts against a bucket's quotas
     access_keys    S3 access keys
     admin_tokens   Admin API tokens
     settings       cluster-wide settings

@@ -381,6 +381,10 @@ def parts_prefix(bucket: BucketId, upload: VersionId) -> bytes:
     return in_bucket(Table.PART, bucket) + upload
 
 
+def parts_prefix_of(part_row_key: bytes) -> bytes:
+    return part_row_key[: -PART_NUMBER_BYTES - TIMESTAMP_BYTES]
+
+
 def part_number_prefix(bucket: BucketId, upload: VersionId, number: int) -> bytes:
     return parts_prefix(bucket, upload) + number.to_bytes(2, "big")
 

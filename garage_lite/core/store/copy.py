@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.crdt import LwwMap
@@ -34,6 +35,7 @@ from garage_lite.core.model.objects import (
     VersionKind,
     with_writer,
 )
+from garage_lite.core.model.quotas import Growth
 from garage_lite.core.model.rowkeys import (
     inline_row,
     object_prefix,
@@ -43,8 +45,10 @@ from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.multipart.part_copy import SharedRange
 from garage_lite.core.store.multipart.service import PartRequest, Uploads
 from garage_lite.core.store.objects.commit import (
+    SUPERSEDES_BY_VERSIONING,
     commit_version,
     find,
+    growth_by,
     newest_live_version,
     placeholder_timestamp,
 )
@@ -175,10 +179,13 @@ class Copies:
         if _is_encrypted(request, source) or (kept.algorithm if kept else None) != algorithm:
             return await self._copy_by_rewriting(request, source, headers, algorithm), source
         meta = ObjectMeta(headers, kept)
-        if source.kind is VersionKind.INLINE:
-            version = await self._copy_inline(request, source, meta)
-        else:
-            version = await self._share_blocks(request, source, meta)
+        is_inline = source.kind is VersionKind.INLINE
+        async with self._storage.quotas.reserving(
+            request.bucket, partial(self._growth, request, source, meta)
+        ):
+            version = await (self._copy_inline if is_inline else self._share_blocks)(
+                request, source, meta
+            )
         await self._storage.events.created(request.bucket, request.key, EventName.COPY, version)
         return version, source
 
@@ -278,6 +285,15 @@ class Copies:
             meta=meta,
             attributes=_attributes(request, source),
         )
+
+    async def _growth(
+        self, request: CopyRequest, source: ObjectVersion, meta: ObjectMeta
+    ) -> Growth:
+        kind = VersionKind.INLINE if source.kind is VersionKind.INLINE else VersionKind.BLOCKS
+        supersedes = SUPERSEDES_BY_VERSIONING[request.bucket.versioning.value]
+        copy = self._version(request, source, kind, source.id, meta)._replace(supersedes=supersedes)
+        prefix = object_prefix(request.bucket.id, request.key)
+        return (await growth_by(self._storage.tables, prefix, copy))._replace(written_bytes=0)
 
     async def _copy_inline(
         self, request: CopyRequest, source: ObjectVersion, meta: ObjectMeta

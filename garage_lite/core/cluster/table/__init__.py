@@ -12,6 +12,7 @@ Paxos. The pure rules are in core/table and core/paxos.py.
     prefetch         rows fetched along with an object's versions
     version_cache    current versions of recently read objects, on a single node
     settings_lease   the lease under which the catalog is read locally
+    usage            asks a bucket's replicas what counts against its quotas
     node_state       small durable values that are local to this node
     paxos_acceptor   handles prepare, accept and learn
     paxos_proposer   sends the phases of one operation to the acceptors

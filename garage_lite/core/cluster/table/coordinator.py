@@ -31,6 +31,7 @@ from garage_lite.core.cluster.table.single_node import (
     TimestampedRows,
     WriteBatcher,
 )
+from garage_lite.core.cluster.table.usage import UsageReports
 from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.cluster.table.version_changes import (
     VersionChange,
@@ -114,6 +115,7 @@ class TableCoordinator:
         self.prefetched = quorum.prefetched
         """Rows prefetched with versions for which this node is not a replica."""
         self.version_cache = version_cache
+        self.usage = UsageReports(replica.footprints, cluster)
         self._batcher = WriteBatcher(self._write_batch)
         self._small_writes = 0
         # Bound once, because every small request reads twice and the lookups add up.
@@ -262,17 +264,6 @@ class TableCoordinator:
         Raises the error of a failed precondition, or StorageFailed.
         """
         return None if self.single_node else await self.registers.prepared(prefix, checks)
-
-    async def row_for_check(self, key: bytes) -> Callable[[], bytes | None]:
-        """Return a function through which a check of versions can read another row.
-
-        On a single node it returns the value at the time of the check. In a cluster it returns the
-        value that a quorum has now.
-        """
-        if self.single_node:
-            return lambda: self._replica.latest.get(key)
-        value = await self.get(key)
-        return lambda: value
 
     async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
         """Merge a changed copy of a version into the stored one. Raises the errors of `write`.

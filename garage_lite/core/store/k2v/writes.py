@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
@@ -34,6 +35,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, NodeId
 from garage_lite.core.limits import K2V_ITEM_BYTES_MAX, K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.k2v import DOTS_MAX, TIME_MAX, Context, Item
+from garage_lite.core.model.quotas import Growth, row_bytes
 from garage_lite.core.model.rowkeys import (
     KEY_END,
     Table,
@@ -47,6 +49,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
+from garage_lite.core.store.quotas import Quotas
 from garage_lite.core.table.preconditions import bucket_exists
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
@@ -110,6 +113,7 @@ class ItemWriter:
         self._layout = layout
         self._cluster = cluster
         self._recovering = recovering
+        self._quotas = Quotas(tables)
         self._id: int | None = None
         self._round = recovering.round
         cluster.endpoints.serve(INSERT, self._on_insert)
@@ -118,7 +122,8 @@ class ItemWriter:
         """Apply the writes. They are durable on a write quorum on return.
 
         Writes to the same item are applied in the order given. Raises NoSuchBucket, BucketClosing,
-        EntityTooLarge, DiskFull or QuorumNotReached; some writes may then have been applied.
+        EntityTooLarge, QuotaExceeded, DiskFull or QuorumNotReached; some writes may then have been
+        applied.
         """
         partitions: dict[int, list[ItemWrite]] = {}
         for write in writes:
@@ -179,8 +184,21 @@ class ItemWriter:
             return [*items, Update(_DOT_COUNTER_ROW, dot_counter.encode())]
 
         deletes = all(map(self._frees_space, writes[:WRITES_MAX]))
-        await self._tables.write_local_first(compute, [bucket_exists(bucket)], deletes)
+        limited = None if deletes else self._quotas.limited(bucket)
+        async with self._quotas.reserving(limited, partial(self._growth, writes)):
+            await self._tables.write_local_first(compute, [bucket_exists(bucket)], deletes)
         return done
+
+    async def _growth(self, writes: Sequence[ItemWrite]) -> Growth:
+        """Return what the writes of the next record add to the bucket's usage."""
+        more = 0
+        for key, item in self._assign_dots(writes, self._replica.latest.get(_DOT_COUNTER_ROW))[
+            2
+        ].items():
+            old = self._replica.latest.get(key)
+            size = len(item.encode())
+            more += row_bytes(len(key), size) if old is None else size - len(old)
+        return Growth(metadata_bytes=more)
 
     def _frees_space(self, write: ItemWrite) -> bool:
         """Return whether a write deletes all values of an item that has some."""

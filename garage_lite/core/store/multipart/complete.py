@@ -55,6 +55,7 @@ from garage_lite.core.model.objects import (
     VersionKind,
     with_writer,
 )
+from garage_lite.core.model.quotas import Usage, check_growth, has_quotas
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
     after_prefix,
@@ -70,13 +71,16 @@ from garage_lite.core.model.vault import check_max_retention
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.store.objects.checksums import combine, composite, is_combinable
 from garage_lite.core.store.objects.commit import (
+    SUPERSEDES_BY_VERSIONING,
     ExclusiveCommit,
     commit_version,
+    growth_by,
     placeholder_timestamp,
     versioning_preconditions,
 )
 from garage_lite.core.store.objects.requests import Origin, WriteCondition
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.store.quotas import read_counters
 from garage_lite.core.table.preconditions import (
     Precondition,
     PreconditionKind,
@@ -165,6 +169,8 @@ async def complete(
         _check_sizes(planned.entries, request.size)
         version = _version(storage, request, upload, planned)
         stamp = _version_timestamp(storage, request, upload, above)
+        if has_quotas(request.bucket) and upload.completed is None:
+            await _check_quota(tables, request, version)
 
         def companions(
             stamp: VersionTimestamp,
@@ -199,6 +205,23 @@ async def complete(
             placed.version_id, placed.etag_text, placed.parts, version.meta.checksum, placed
         )
     raise OperationAborted
+
+
+async def _check_quota(
+    tables: TableCoordinator, request: CompleteRequest, version: ObjectVersion
+) -> None:
+    """Raise QuotaExceeded if the object does not fit beside the bucket's other objects.
+
+    Its parts were admitted, so this happens only if the quota has been lowered since.
+    """
+    bucket = request.bucket
+    version = version._replace(supersedes=SUPERSEDES_BY_VERSIONING[bucket.versioning.value])
+    counters, growth = await asyncio.gather(
+        read_counters(tables, bucket.id),
+        growth_by(tables, object_prefix(bucket.id, request.key), version),
+    )
+    usage = Usage(counters.total_bytes, objects=counters.objects)
+    check_growth(bucket, usage, growth._replace(metadata_bytes=0))
 
 
 async def stored_upload(tables: TableCoordinator, row: bytes) -> Upload:

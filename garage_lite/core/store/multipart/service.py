@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -26,9 +27,18 @@ from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
-from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
+from garage_lite.core.model.objects import (
+    Checksum,
+    ChecksumType,
+    Encryption,
+    ObjectMeta,
+    live_versions,
+)
+from garage_lite.core.model.quotas import Growth, has_quotas, part_overhead, replaced_by, row_bytes
 from garage_lite.core.model.rowkeys import (
+    TIMESTAMP_BYTES,
     VersionTimestamp,
+    after_prefix,
     object_prefix,
     part_number_prefix,
     part_row,
@@ -51,6 +61,7 @@ from garage_lite.core.store.multipart.listing import (
 )
 from garage_lite.core.store.multipart.part_copy import SharedRange
 from garage_lite.core.store.objects.checksums import MD5, is_combinable
+from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.core.store.objects.sse_c import (
     CustomerKey,
@@ -61,8 +72,10 @@ from garage_lite.core.store.objects.sse_c import (
 )
 from garage_lite.core.store.objects.sse_s3 import begin_encryption, content_key, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, bucket_exists
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.wire.features import Feature
 
 _CACHE_BYTES: Final = 256 * 1024
@@ -165,7 +178,7 @@ class Uploads:
     async def create(self, request: CreateUploadRequest) -> tuple[VersionId, Upload]:
         """Start an upload. Its id becomes the id of the resulting version.
 
-        Raises NoSuchBucket or BucketClosing.
+        Raises NoSuchBucket, BucketClosing or QuotaExceeded.
         """
         entropy = self._storage.entropy
         upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
@@ -183,13 +196,45 @@ class Uploads:
         )
         row = upload_row(request.bucket.id, request.key, upload_id)
         checks = [bucket_exists(request.bucket.id)]
+
+        async def growth() -> Growth:
+            replaces = await self._replaced_bytes(request.bucket, request.key)
+            return Growth(0, row_bytes(len(row), len(upload.encode())), 1, replaces=replaces)
+
         try:
-            await self._tables.write([Update(row, upload.encode())], checks=checks)
+            async with self._storage.quotas.reserving(request.bucket, growth):
+                await self._tables.write([Update(row, upload.encode())], checks=checks)
         except BucketClosing:
             await resolve_abandoned_deletion(self._tables, self._storage.clock, request.bucket.id)
             raise
         self._add_to_cache(row, upload)
         return upload_id, upload
+
+    async def _replaced_bytes(self, bucket: Bucket, key: bytes) -> int | None:
+        """Return `Growth.replaces` for an upload of this key."""
+        rows = await self._tables.versions(object_prefix(bucket.id, key), ())
+        alive = live_versions(decode_versions(rows))
+        if not (alive and alive[0].has_data):
+            return None
+        replaced = replaced_by(SUPERSEDES_BY_VERSIONING[bucket.versioning.value], alive)
+        return sum(version.size for version in replaced)
+
+    async def _growth_by_part(self, request: PartRequest, size: int) -> Growth:
+        prefix = part_number_prefix(request.bucket.id, request.upload_id, request.number)
+
+        async def earlier_size() -> int | None:
+            async for _, values in self._tables.scan(prefix, after_prefix(prefix)):
+                if values:
+                    return UploadPart.decode(values[0]).size
+            return None
+
+        earlier, replaces = await asyncio.gather(
+            earlier_size(), self._replaced_bytes(request.bucket, request.key)
+        )
+        if earlier is not None:
+            return Growth(size - earlier, 0, 0, size, replaces)
+        overhead = row_bytes(len(prefix) + TIMESTAMP_BYTES, 0) + part_overhead(size)
+        return Growth(size, overhead, 0, size, replaces)
 
     async def find(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> Upload:
         """Return an open upload. Raises NoSuchUpload."""
@@ -242,7 +287,15 @@ class Uploads:
         In these cases nothing of the part is left behind.
         """
         async with self._lookup_for_part(request) as (upload, open_check, above):
-            return await self._put_part(request, upload, open_check, above)
+            if not has_quotas(request.bucket):
+                return await self._put_part(request, upload, open_check, above)
+            body, growth_at = request.body, partial(self._growth_by_part, request)
+            with self._storage.quotas.reservation(request.bucket) as reservation:
+                if isinstance(body, SharedRange):
+                    await reservation.set(partial(growth_at, body.end - body.start))
+                else:
+                    request = replace(request, body=await reservation.cover(body, growth_at))
+                return await self._put_part(request, upload, open_check, above, reservation)
 
     async def _put_part(
         self,
@@ -250,6 +303,7 @@ class Uploads:
         upload: Upload,
         open_check: asyncio.Task[Upload],
         above: asyncio.Task[int],
+        reservation: Reservation | None = None,
     ) -> UploadPart:
         bucket, upload_id = request.bucket.id, request.upload_id
         data = DataId(self._storage.entropy.token(VERSION_ID_BYTES))
@@ -279,6 +333,8 @@ class Uploads:
                         f"{algorithm.lower()}, actual checksum Type: {checksum.algorithm.lower()}"
                     )
                 checksum = Checksum(algorithm, results[algorithm])
+            if reservation is not None:
+                await reservation.set(partial(self._growth_by_part, request, writer.size))
             etag = etag_of(results[MD5], request.customer_key)
             part = UploadPart(data, writer.size, etag, self._storage.now_ms(), checksum)
             stamp = VersionTimestamp(self._tables.next_timestamp(await above), 0, VersionId(data))

@@ -12,8 +12,7 @@ Readers see only durable rows. A version is committed in one of two ways:
 A write keeps its place in the order of its key. Readers may have seen it as soon as one replica
 has it, so with a later timestamp it would take effect twice.
 
-Quotas are exact on a single node. In a cluster they are checked against counters that were read
-before the write.
+core/store/quotas.py admits a write to a bucket that has a quota.
 """
 
 from __future__ import annotations
@@ -21,6 +20,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -35,19 +35,17 @@ from garage_lite.core.errors import (
     KeyIsDeleted,
     NoSuchKey,
     NoSuchVersion,
-    QuotaExceeded,
     VersioningChanged,
 )
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
-from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.object_lock.configuration import default_retention, may_hold_locks
 from garage_lite.core.model.object_lock.retention import with_default
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
+from garage_lite.core.model.quotas import Growth, growth_of_version
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
     bucket_state_row,
-    counter_row,
     object_prefix,
     object_row,
     timestamp_from_text,
@@ -58,6 +56,7 @@ from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_del
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage, WriteFunction
+from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.cas import CasFunction, rewritten_timestamp
 from garage_lite.core.table.preconditions import (
     Checks,
@@ -67,7 +66,6 @@ from garage_lite.core.table.preconditions import (
 )
 from garage_lite.core.table.schema import Update, View
 from garage_lite.core.table.version_history import decode_versions, rows_that_decide
-from garage_lite.core.text.plurals import format_count
 
 
 class CommitFunction(Protocol):
@@ -278,45 +276,10 @@ def current(view: View, bucket: BucketId, key: bytes) -> ObjectVersion | None:
     return version if version is not None and version.has_data else None
 
 
-def has_quotas(bucket: Bucket) -> bool:
-    limits = bucket.quotas.value
-    return limits is not None and (limits[0] is not None or limits[1] is not None)
-
-
-async def read_counters(tables: TableCoordinator, bucket: BucketId) -> Counters:
-    """Return the bucket's usage, as counted by its replicas."""
-    return _counters(await tables.get(counter_row(bucket)))
-
-
-def _counters(row: bytes | None) -> Counters:
-    return Counters() if row is None else Counters.decode(row)
-
-
-def check_quota(
-    bucket: Bucket, usage: Counters, alive: Sequence[ObjectVersion], new: ObjectVersion
-) -> None:
-    """Raise QuotaExceeded if storing `new` would exceed the bucket's quota.
-
-    `usage` is the bucket's current usage and `alive` the live versions of the key. Versions that
-    `new` supersedes are subtracted. Only an increase is rejected, so that a bucket above a lowered
-    quota can still be shrunk by overwriting.
-    """
-    if not has_quotas(bucket):
-        return
-    size_max, objects_max = bucket.quotas.value
-    freed = sum(
-        version.size for version in alive if new.supersedes is not Supersedes.NONE and version.null
-    )
-    more = new.size - freed
-    if size_max is not None and more > 0 and usage.total_bytes + more > size_max:
-        raise QuotaExceeded(
-            f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}."
-        )
-    is_new = not (alive and alive[0].has_data)
-    if objects_max is not None and is_new and usage.objects + 1 > objects_max:
-        raise QuotaExceeded(
-            f"This write would exceed the bucket's quota of {format_count(objects_max, 'object')}."
-        )
+async def growth_by(tables: TableCoordinator, prefix: bytes, version: ObjectVersion) -> Growth:
+    """Return what a new version of a key adds to its bucket's usage."""
+    alive = live_versions(decode_versions(await tables.versions(prefix, ())))
+    return growth_of_version(prefix, version, alive)
 
 
 async def commit_version(
@@ -332,6 +295,7 @@ async def commit_version(
     above: Awaitable[int] | None = None,
     stamp: VersionTimestamp | None = None,
     once: ExclusiveCommit | None = None,
+    reservation: Reservation | None = None,
 ) -> ObjectVersion:
     """Make `version`, which has a placeholder timestamp, current. It is durable on return.
 
@@ -341,7 +305,8 @@ async def commit_version(
     `companions` returns the rows to write with the version. `checks` are preconditions that every
     replica evaluates before it applies the write. A long write passes its own `commit` or `checks`.
     To save a round trip, it also passes either `above`, from a `prefetch_clock` that started after
-    the write began, or a `stamp` above such a result.
+    the write began, or a `stamp` above such a result. The `reservation` of a write
+    to a bucket with a quota is set to what the version adds.
 
     Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit` and `checks`; in
     these cases no quorum has the version. Raises NoSuchBucket if the bucket was deleted in the
@@ -361,11 +326,10 @@ async def commit_version(
             required += (versioning_known(bucket),)
         attempt = VersionCommit(tables, prefix, version, companions, required, commit)
         try:
-            limited = has_quotas(bucket)
-            if condition is not None or once is not None or (limited and tables.single_node):
-                return await attempt.compare_and_set(await _rule(tables, bucket, condition), once)
-            if limited and not is_retry:
-                above = await _check_quota_in_cluster(tables, bucket, prefix, version, above)
+            if reservation is not None and not is_retry:
+                above = await _reserve(tables, reservation, prefix, version, above)
+            if condition is not None or once is not None:
+                return await attempt.compare_and_set(_rule(condition), once)
             return await (attempt.write(above) if stamp is None else attempt.write_at(stamp))
         except Outdated as outdated:
             if is_retry:
@@ -391,37 +355,25 @@ def _with_locks(bucket: Bucket, version: ObjectVersion, now_ms: int) -> ObjectVe
     return with_written(version, now_ms)
 
 
-async def _check_quota_in_cluster(
+async def _reserve(
     tables: TableCoordinator,
-    bucket: Bucket,
+    reservation: Reservation,
     prefix: bytes,
     version: ObjectVersion,
     above: Awaitable[int] | None,
 ) -> Awaitable[int]:
-    """Check the quota against what a quorum has now, which is not worth a Paxos round.
+    """Reserve the version's part of the quota.
 
     Return the finished `clock_to_exceed`, which runs in the same round trip unless `above` is one.
     """
     newest = asyncio.ensure_future(above or tables.clock_to_exceed(prefix))
-    usage, rows, _ = await asyncio.gather(
-        read_counters(tables, bucket.id), tables.versions(prefix, ()), newest
-    )
-    check_quota(bucket, usage, live_versions(decode_versions(rows)), version)
+    await asyncio.gather(reservation.set(partial(growth_by, tables, prefix, version)), newest)
     return newest
 
 
-async def _rule(
-    tables: TableCoordinator, bucket: Bucket, condition: WriteCondition | None
-) -> CasFunction:
-    """Return the check of a new version against the client's condition and the bucket's quota."""
-    usage = await tables.row_for_check(counter_row(bucket.id)) if has_quotas(bucket) else None
-
-    def check(alive: Sequence[ObjectVersion], new: ObjectVersion) -> None:
-        check_write(condition, alive[0] if alive else None)
-        if usage is not None:
-            check_quota(bucket, _counters(usage()), alive, new)
-
-    return check
+def _rule(condition: WriteCondition | None) -> CasFunction:
+    """Return the check of a new version against the client's condition."""
+    return lambda alive, new: check_write(condition, alive[0] if alive else None)
 
 
 def versioning_preconditions(bucket: Bucket) -> list[Precondition]:

@@ -34,6 +34,7 @@ from garage_lite.core.errors import (
     DiskFull,
     ObjectLocked,
     PreconditionFailed,
+    QuotaExceeded,
     VersioningChanged,
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
@@ -46,15 +47,18 @@ from garage_lite.core.model.objects import (
     live_versions,
     with_writer,
 )
+from garage_lite.core.model.quotas import Growth, has_quotas
 from garage_lite.core.model.rowkeys import (
     TIMESTAMP_BYTES,
     VersionTimestamp,
     object_prefix,
     object_row,
+    timestamp_of,
 )
 from garage_lite.core.model.vault import with_written
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
+    growth_by,
     live_version_by_id,
     placeholder_timestamp,
     reload_versioning,
@@ -289,11 +293,13 @@ class _Deletion:
             index: Update(object_row(prefixes[index], marker.timestamp), marker.encode())
             for index, marker in markers.items()
         }
-        if not rows:
-            await self._tables.barrier()
-            return
         try:
-            await self._write_rows(rows, prefixes, hiding)
+            if has_quotas(self._bucket) and hiding is not None and not hiding >= rows.keys():
+                await self._write_within_quota(rows, prefixes, hiding, results)
+            elif rows:
+                await self._write_rows(rows, prefixes, hiding)
+            else:
+                await self._tables.barrier()
         except VersioningChanged:
             if sent:
                 raise
@@ -307,7 +313,7 @@ class _Deletion:
     @property
     def _reads_first(self) -> bool:
         """Whether it is worth a read to know which delete markers hide nothing."""
-        return self._tables.single_node or self._is_short_of_space
+        return self._tables.single_node or self._is_short_of_space or has_quotas(self._bucket)
 
     @property
     def _avoids_ballots(self) -> bool:
@@ -345,6 +351,35 @@ class _Deletion:
 
         found = await self._tables.read_each(has_data, first)
         return set(compress(first.values(), found))
+
+    async def _write_within_quota(
+        self,
+        rows: Mapping[int, Update],
+        prefixes: Mapping[int, bytes],
+        hiding: set[int],
+        results: Results,
+    ) -> None:
+        """Write the markers that hide an object, and the others if the quota allows them all."""
+        others = rows.keys() - hiding
+
+        async def growth_of(index: int) -> Growth:
+            marker = ObjectVersion.decode(timestamp_of(rows[index].key), rows[index].value)
+            async with self._lookups:
+                return await growth_by(self._tables, prefixes[index], marker)
+
+        async def growth() -> Growth:
+            each = await self._tables.read_each(growth_of, sorted(others))
+            size = sum(one.metadata_bytes + one.content_bytes for one in each)
+            return Growth(0, size, sum(one.entries for one in each))
+
+        try:
+            async with self._storage.quotas.reserving(self._bucket, growth):
+                await self._write_rows(rows, prefixes, hiding)
+        except QuotaExceeded as error:
+            for index in others:
+                results[index] = error
+            if hiding:
+                await self._write_rows({one: rows[one] for one in sorted(hiding)}, prefixes, hiding)
 
     async def _write_rows(
         self, rows: Mapping[int, Update], prefixes: Mapping[int, bytes], hiding: set[int] | None

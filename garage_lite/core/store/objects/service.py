@@ -24,18 +24,17 @@ from garage_lite.core.model.objects import (
     live_versions,
     with_writer,
 )
+from garage_lite.core.model.quotas import Growth, has_quotas
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
 from garage_lite.core.store.notifications import ObjectChange
 from garage_lite.core.store.objects.attributes import set_attribute
 from garage_lite.core.store.objects.checksums import MD5, digests_of
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
-    check_quota,
     commit_version,
     find,
-    has_quotas,
+    growth_by,
     placeholder_timestamp,
-    read_counters,
 )
 from garage_lite.core.store.objects.delete import (
     DeleteKey,
@@ -62,6 +61,7 @@ from garage_lite.core.store.objects.sse_c import (
 )
 from garage_lite.core.store.objects.sse_s3 import begin_encryption, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 
@@ -77,7 +77,9 @@ class Objects:
 
     # --- put
 
-    async def put(self, request: PutRequest) -> ObjectVersion:
+    async def put(
+        self, request: PutRequest, reservation: Reservation | None = None
+    ) -> ObjectVersion:
         """Store a new version. It is durable and current on return.
 
         Raises PreconditionFailed, NoSuchKey (If-Match on a missing key), QuotaExceeded, DiskFull,
@@ -85,7 +87,9 @@ class Objects:
         is left behind.
         """
         body = request.body
-        if request.guard is not None or has_quotas(request.bucket):
+        if reservation is None and has_quotas(request.bucket):
+            return await self._put_within_quota(request)
+        if request.guard is not None and reservation is None:
             await self.check_early(request.bucket, request.key, body.size, request.guard)
         secret = None
         if is_encrypted_write(request.bucket, request.customer_key, request.sse_s3):
@@ -98,15 +102,37 @@ class Objects:
             content = b"".join(chunks)
             digests = digests_of(content, body.digests)
             checksum = body.finish(len(content), digests)
-            version = await self._put_inline(request, content, digests[MD5], checksum, secret)
+            version = await self._put_inline(
+                request, content, digests[MD5], checksum, secret, reservation
+            )
         else:
-            version = await self._put_in_blocks(request, chunks, secret)
+            version = await self._put_in_blocks(request, chunks, secret, reservation)
         if request.bucket.documents.entries:
             await self._storage.events.created(request.bucket, request.key, request.event, version)
         return version
 
+    async def _put_within_quota(self, request: PutRequest) -> ObjectVersion:
+        body, prefix = request.body, object_prefix(request.bucket.id, request.key)
+
+        async def growth_at(size: int) -> Growth:
+            kind = VersionKind.INLINE if size <= self._inline_bytes else VersionKind.BLOCKS
+            version = self._version(request, VersionId(b""), kind, size, bytes(16), None, None)
+            return await growth_by(self._tables, prefix, version)
+
+        if request.guard is not None:
+            await self.check_early(request.bucket, request.key, body.size, request.guard)
+        with self._storage.quotas.reservation(request.bucket) as reservation:
+            # Sending a small body costs less than another round trip.
+            if self._tables.single_node or body.size is None or body.size > self._inline_bytes:
+                request = request._replace(body=await reservation.cover(body, growth_at))
+            return await self.put(request, reservation)
+
     async def _put_in_blocks(
-        self, request: PutRequest, chunks: list[bytes], secret: _Secret
+        self,
+        request: PutRequest,
+        chunks: list[bytes],
+        secret: _Secret,
+        reservation: Reservation | None,
     ) -> ObjectVersion:
         """Store the body as blocks. `chunks` is the part of the body that has already been read."""
         body = request.body
@@ -141,6 +167,7 @@ class Objects:
                 commit=writer.commit,
                 condition=request.guard,
                 above=above,
+                reservation=reservation,
             )
 
     def _begin(self, secret: _Secret) -> tuple[VersionId, Encryption | None, SseCipher | None]:
@@ -157,6 +184,7 @@ class Objects:
         md5: bytes,
         checksum: Checksum | None,
         secret: _Secret,
+        reservation: Reservation | None,
     ) -> Awaitable[ObjectVersion]:
         version_id, encryption, cipher = self._begin(secret)
         version = self._version(
@@ -170,6 +198,7 @@ class Objects:
             request.key,
             version,
             lambda stamp: [inline],
+            reservation=reservation,
             condition=request.guard,
         )
 
@@ -201,11 +230,10 @@ class Objects:
     async def check_early(
         self, bucket: Bucket, key: bytes, size: int | None, guard: WriteCondition | None
     ) -> None:
-        """Check conditions and quotas before the body is read, so that a doomed upload fails early.
+        """Check a condition before the body is read, so that a doomed upload fails early.
 
-        The checks are repeated at commit.
+        The check is repeated at commit.
         """
-        limited = has_quotas(bucket)
         short = size is not None and size <= self._inline_bytes
         prefix = object_prefix(bucket.id, key)
         if short:
@@ -217,16 +245,6 @@ class Objects:
             return
         alive = live_versions(decode_versions(rows))
         check_write(guard, alive[0] if alive else None)
-        if not limited:
-            return
-        version = ObjectVersion(
-            placeholder_timestamp(VersionId(b"")),
-            VersionKind.BLOCKS,
-            0,
-            size or 0,
-            supersedes=SUPERSEDES_BY_VERSIONING[bucket.versioning.value],
-        )
-        check_quota(bucket, await read_counters(self._tables, bucket.id), alive, version)
 
     async def _first_chunks(self, body: Body) -> tuple[list[bytes], bool]:
         """Read the body up to the inline limit. Return the chunks and whether the body ended."""
@@ -305,7 +323,7 @@ class Objects:
         self, bucket: BucketId, key: bytes, version_id: str | None, name: str, value: Any
     ) -> ObjectVersion:
         """Set an attribute of a version. See `attributes.set_attribute`."""
-        return await set_attribute(self._tables, bucket, key, version_id, name, value)
+        return await set_attribute(self._storage, bucket, key, version_id, name, value)
 
     # --- Object Lock
 

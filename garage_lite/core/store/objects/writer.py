@@ -77,6 +77,7 @@ from garage_lite.core.store.objects.hashing import (
 )
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
+from garage_lite.core.store.quotas import Quotas
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
@@ -127,11 +128,13 @@ class Storage:
     keyring: Keyring = field(kw_only=True)
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
     events: EventQueues = field(init=False)
+    quotas: Quotas = field(init=False)
     marker_refused_us: int | None = field(default=None, init=False)
     """When replicas last had no room for delete markers, on the monotonic clock."""
 
     def __post_init__(self) -> None:
         self.events = EventQueues(self.tables, self.clock)
+        self.quotas = Quotas(self.tables)
 
     def now_ms(self) -> int:
         return self.clock.now_us() // 1000

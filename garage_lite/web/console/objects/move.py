@@ -26,8 +26,8 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.quotas import has_quotas
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.objects.commit import has_quotas
 from garage_lite.core.store.objects.requests import ANY, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_s3 import encrypts_by_default
 from garage_lite.core.store.restore_plan import restored_acl

@@ -1,0 +1,219 @@
+"""Admits writes to buckets that have a quota. The rules are in core/model/quotas.py.
+
+A write reserves what it adds before it stores anything, and until it is durable. Writes through one
+node therefore never exceed a quota together. In a cluster, a node does not know the reservations of
+the others, so a long write is checked once more before it commits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from functools import lru_cache, partial
+from typing import Final
+
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.errors import QuotaExceeded, Unavailable
+from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.objects import Checksum
+from garage_lite.core.model.quotas import Growth, Usage, check_growth, has_quotas, highest_usage
+from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row
+from garage_lite.core.store.objects.requests import Body
+
+WAIT_SECONDS: Final = 10.0
+"""How long a write waits for others whose reservations are in its way. They may fail, or may be
+counted twice because they are just ending."""
+_WRITTEN_BYTES_MIN: Final = 16 * MIB
+"""Concurrent overwrites may together write this much, or else as much as the quota."""
+_METER_BYTES: Final = 256 * KIB
+
+Measure = Callable[[], Awaitable[Growth]]
+"""Returns what a write adds, from a read of what it replaces."""
+
+
+async def read_counters(tables: TableCoordinator, bucket: BucketId) -> Counters:
+    """Return the bucket's counters, as its replicas have them."""
+    row = await tables.get(counter_row(bucket))
+    return Counters() if row is None else Counters.decode(row)
+
+
+@lru_cache(maxsize=8)
+def _if_limited(bucket_id: BucketId, row: bytes) -> Bucket | None:
+    bucket = Bucket.decode(bucket_id, row)
+    return bucket if has_quotas(bucket) else None
+
+
+def _sum(one: Growth, other: Growth, sign: int = 1) -> Growth:
+    return Growth(
+        one.content_bytes + sign * max(other.content_bytes, 0),
+        one.metadata_bytes + sign * max(other.metadata_bytes, 0),
+        one.entries + sign * other.entries,
+        one.written_bytes + sign * other.written_bytes,
+    )
+
+
+@dataclass(slots=True)
+class _Writes:
+    """The writes to one bucket that are in progress on this node."""
+
+    count: int = 0
+    reserved: Growth = Growth()
+    released: Growth = Growth()
+    """The sum of all reservations that have ended."""
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Quotas:
+    def __init__(self, tables: TableCoordinator) -> None:
+        self._tables = tables
+        self._writes: dict[BucketId, _Writes] = {}
+
+    def limited(self, bucket: BucketId) -> Bucket | None:
+        """Return the bucket from this node's catalog if it has a quota."""
+        row = self._tables.durable().get(catalog_row(Table.BUCKET, bucket))
+        return None if row is None else _if_limited(bucket, row)
+
+    async def usage(self, bucket: BucketId) -> Usage:
+        """Return what counts against the bucket's quotas. Raises QuorumNotReached."""
+        tables = self._tables
+        if tables.single_node:
+            return await tables.usage.local(bucket)
+        replicas = tables.replicas(counter_row(bucket))
+        counters, reports, own = await asyncio.gather(
+            read_counters(tables, bucket),
+            tables.usage.of_majority(bucket, replicas),
+            tables.usage.local(bucket),
+        )
+        reports.append(Usage(item_bytes=own.item_bytes))
+        reports.append(Usage(counters.total_bytes, objects=counters.objects))
+        if len(reports) == 2:
+            reports[-1] = reports[-1]._replace(
+                part_bytes=counters.part_bytes, uploads=counters.uploads
+            )
+        return highest_usage(reports)
+
+    @asynccontextmanager
+    async def reserving(self, bucket: Bucket | None, measure: Measure) -> AsyncIterator[None]:
+        """Hold a reservation of `measure()` if the bucket has a quota. See `Reservation.set`."""
+        if bucket is None or not has_quotas(bucket):
+            yield
+            return
+        with self.reservation(bucket) as reservation:
+            await reservation.set(measure)
+            yield
+
+    @contextmanager
+    def reservation(self, bucket: Bucket) -> Iterator[Reservation]:
+        """Provide an empty reservation in a bucket that has a quota, and release it at the end."""
+        writes = self._writes.setdefault(bucket.id, _Writes())
+        writes.count += 1
+        reservation = Reservation(self, bucket, writes)
+        try:
+            yield reservation
+        finally:
+            writes.count -= 1
+            writes.reserved = _sum(writes.reserved, reservation.growth, -1)
+            writes.released = _sum(writes.released, reservation.growth)
+            writes.changed.set()
+            if not writes.count:
+                del self._writes[bucket.id]
+
+
+class Reservation:
+    """The part of a bucket's quota that one write has taken."""
+
+    def __init__(self, quotas: Quotas, bucket: Bucket, writes: _Writes) -> None:
+        self.growth = Growth()
+        self._quotas = quotas
+        self._bucket = bucket
+        self._writes = writes
+
+    async def set(self, measure: Measure) -> None:
+        """Reserve `measure()` instead of what was reserved so far. It runs beside other reads.
+
+        Raises QuotaExceeded, or Unavailable if too many overwrites are in progress.
+        """
+        writes, loop = self._writes, asyncio.get_running_loop()
+        deadline, is_repeated = loop.time() + WAIT_SECONDS, False
+        while True:
+            released = writes.released
+            usage, growth = await asyncio.gather(self._quotas.usage(self._bucket.id), measure())
+            try:
+                check_growth(self._bucket, usage, growth)
+            except QuotaExceeded:
+                if is_repeated or (writes.count == 1 and writes.released is released):
+                    raise
+                is_repeated = True  # The same key may have been written between the two reads.
+                continue
+            others = _sum(writes.reserved, self.growth, -1)
+            # The usage may lack the writes that ended while it was read.
+            ended = _sum(writes.released, released, -1)
+            try:
+                check_growth(self._bucket, usage, growth, _sum(others, ended))
+                self._check_written(growth, others)
+            except (QuotaExceeded, Unavailable):
+                if loop.time() >= deadline:
+                    raise
+                if writes.released is released:
+                    await self._wait(deadline)
+            else:
+                self.growth, writes.reserved = growth, _sum(others, growth)
+                return
+
+    def _check_written(self, growth: Growth, others: Growth) -> None:
+        size_max = self._bucket.quotas.value[0]
+        if size_max is None or not others.written_bytes:
+            return
+        is_larger = growth.written_bytes > self.growth.written_bytes
+        total = others.written_bytes + growth.written_bytes
+        if is_larger and total > max(size_max, _WRITTEN_BYTES_MIN):
+            raise Unavailable(
+                "the uploads in progress are together larger than the bucket's quota; try again"
+            )
+
+    async def _wait(self, deadline: float) -> None:
+        self._writes.changed.clear()
+        try:
+            async with asyncio.timeout_at(deadline):
+                await self._writes.changed.wait()
+        except TimeoutError:
+            return
+
+    async def cover(self, body: Body, growth_at: Callable[[int], Awaitable[Growth]]) -> Body:
+        """Reserve `growth_at(size of the body)`, and return the body to read instead.
+
+        For a body of unknown size, the reservation grows as it is read.
+        """
+        await self.set(partial(growth_at, body.size or 0))
+        if body.size is not None:
+            return body
+        return _MeteredBody(body, lambda size: self.set(partial(growth_at, size)))
+
+
+class _MeteredBody:
+    """A body of unknown size. It calls `reserve(bytes read)` whenever it has grown by a quarter."""
+
+    size = None
+
+    def __init__(self, body: Body, reserve: Callable[[int], Awaitable[None]]) -> None:
+        self.digests = body.digests
+        self._body = body
+        self._reserve = reserve
+        self._read_bytes = 0
+        self._next_at = _METER_BYTES
+
+    async def read(self) -> bytes:
+        chunk = await self._body.read()
+        self._read_bytes += len(chunk)
+        if self._read_bytes >= self._next_at:
+            await self._reserve(self._read_bytes)
+            self._next_at = self._read_bytes + max(_METER_BYTES, self._read_bytes // 4)
+        return chunk
+
+    def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
+        return self._body.finish(size, digests)
