@@ -184,22 +184,25 @@ def check_growth(bucket: Bucket, usage: Usage, growth: Growth, others: Growth = 
         if growth.replaces:
             allowed = max(size_max, usage.version_bytes) + growth.replaces
         if usage.version_bytes + unfinished + overhead + growth.content_bytes > allowed:
-            raise QuotaExceeded(
-                f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}."
-                f" Bytes in use: {usage.version_bytes} by objects and old versions, {unfinished} by"
-                f" unfinished uploads, and {overhead} by metadata such as names and delete markers."
-                f" {_REMEDY}"
+            raise _exceeded(
+                f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}.",
+                f"Bytes in use: {usage.version_bytes} by objects and old versions, {unfinished} by"
+                f" unfinished uploads, and {overhead} by metadata such as names and delete"
+                " markers.",
             )
     if objects_max is not None and growth.entries > 0:
         uploads = usage.uploads + others.entries
         if growth.replaces is not None and uploads < usage.objects:
             return
         if usage.objects + uploads + usage.markers + growth.entries > objects_max:
-            raise QuotaExceeded(
+            raise _exceeded(
                 "This write would exceed the bucket's quota of"
-                f" {format_count(objects_max, 'object')}. Objects: {usage.objects}, unfinished"
-                f" uploads: {uploads}, delete markers that hide nothing: {usage.markers}. {_REMEDY}"
+                f" {format_count(objects_max, 'object')}.",
+                f"Objects: {usage.objects}, unfinished uploads: {uploads}, delete markers that hide"
+                f" nothing: {usage.markers}.",
             )
 
 
-_REMEDY: Final = "Delete some of them, or raise the quota with `garage-lite bucket set-quotas`."
+def _exceeded(quota: str, usage: str) -> QuotaExceeded:
+    remedy = "Delete some of them, or raise the quota with `garage-lite bucket set-quotas`."
+    return QuotaExceeded(" ".join([quota, usage, remedy]))

@@ -484,6 +484,10 @@ class Buckets:
         """Return the bucket's usage counters."""
         return await read_counters(self._tables, bucket_id)
 
+    def admit_setting(self, size: int) -> None:
+        """Raise DiskFull unless a client may add `size` bytes to the settings of a bucket."""
+        self._tables.replica.admit_setting(size)
+
     async def cleanup_incomplete_uploads(
         self, bucket_id: BucketId, older_than_ms: int, abort: AbortUpload
     ) -> int:

@@ -20,6 +20,7 @@ from garage_lite.core.disk.high_water import (
     write_mark,
 )
 from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.errors import DamagedRow, NodeError
@@ -87,7 +88,7 @@ class HighWaterMarks:
     async def advance(self, *, create: bool = False) -> None:
         """Move the marks beyond every copy of the metadata that exists now."""
         try:
-            await self._store.commit([], reserve=True)
+            await self._store.commit([], reserve=Reserve.DELETION)
         except NodeError as error:
             log.debug("the marks stay at the last record: %s", error.message)
         await self._write(self._data_dirs, create=create, sync=True)

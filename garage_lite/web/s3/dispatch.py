@@ -142,6 +142,9 @@ if HANDLERS.keys() != IMPLEMENTED:
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
 _WRITE: Final = RequiredPermission.WRITE
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
+_CHANGES_SETTINGS: Final = frozenset(["PUT", "DELETE"])
+_BUCKET_ROW_BYTES: Final = 512
+_SETTING_BYTES_MAX: Final = 100_000
 _SKIPS_CHECKSUM: Final = frozenset(["CompleteMultipartUpload"])
 """Operations whose x-amz-checksum-* headers do not describe the request body."""
 _PRESIGNED: Final = ("X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential")
@@ -214,6 +217,8 @@ async def _dispatch(
     handler = HANDLERS[operation.name]
     if operation.permission is _WRITE:
         notification.record_origin(request)
+    if request.method in _CHANGES_SETTINGS and request.scope is Scope.BUCKET:
+        context.buckets.admit_setting(_setting_bytes(request))
     body = None
     try:
         if request.checks_object:
@@ -228,6 +233,15 @@ async def _dispatch(
     finally:
         if body is not None:
             body.close()
+
+
+def _setting_bytes(request: S3Request) -> int:
+    """Return about how much a PUT or DELETE of a bucket or of its settings adds to the catalog."""
+    if request.method == "DELETE":
+        return 0
+    length = request.headers.get("content-length", "")
+    is_short = length.isascii() and length.isdigit() and len(length) <= 5
+    return _BUCKET_ROW_BYTES + (int(length) if is_short else _SETTING_BYTES_MAX)
 
 
 def _check_overrides(request: S3Request) -> None:

@@ -295,15 +295,17 @@ async def by_copy(w: S3World, key: str, size: int) -> Answer:
 
 async def by_multipart(w: S3World, key: str, size: int) -> Answer:
     path = f"/{BUCKET}/{key}"
-    begun = (await w.call("POST", path, "uploads=")).xml("InitiateMultipartUploadResult")
-    upload = f"uploadId={begun.value('UploadId')}"
+    begun = await w.call("POST", path, "uploads=")
+    if begun.status != 200:
+        return begun
+    upload = f"uploadId={begun.xml('InitiateMultipartUploadResult').value('UploadId')}"
     part = await w.call("PUT", path, f"partNumber=1&{upload}", body=b"x" * size)
     etag = part.headers.get("etag", "")
     parts = (
         f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
         "</CompleteMultipartUpload>"
     )
-    answer = await w.call("POST", path, upload, body=parts.encode())
+    answer = await w.call("POST", path, upload, body=parts.encode()) if etag else part
     await w.call("DELETE", path, upload)
     return answer
 
