@@ -20,4 +20,5 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     website        website configuration and request routing
     notifications/ rules and queued events of event notifications
     object_lock/   retention, legal holds and a bucket's lock configuration
+    vault          the lock that a vault adds to every version, and the maximum retention
 """

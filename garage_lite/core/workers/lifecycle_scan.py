@@ -14,10 +14,11 @@ confirm that a date has passed, and that a noncurrent version has been so for th
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.errors import CallerError, NoSuchUpload
+from garage_lite.core.errors import CallerError, NoSuchUpload, QuorumNotReached
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     Calendar,
@@ -282,10 +283,11 @@ class LifecycleScan:
 
     async def _confirm(self, moments_ms: Iterable[int]) -> None:
         """Raise `_passed_ms` to the latest of the moments that has certainly passed."""
+        time = self._store.tables.agreed_time
         for moment_ms in sorted(set(moments_ms), reverse=True):
-            time = self._store.tables.agreed_time
-            if moment_ms > self._passed_ms and await time.has_passed(moment_ms):
-                self._passed_ms = moment_ms
+            with suppress(QuorumNotReached):  # unconfirmed, so it waits for the next run
+                if moment_ms > self._passed_ms and await time.has_passed(moment_ms):
+                    self._passed_ms = moment_ms
 
     async def _remove_noncurrent(
         self, group: tuple[bytes, int], expired: Sequence[ObjectVersion]

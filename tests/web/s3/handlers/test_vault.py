@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.cluster.agreed_time import AgreedTime
-from garage_lite.core.errors import DiskFull, InvalidRetentionPeriod
+from garage_lite.core.errors import DiskFull, InvalidRetentionPeriod, QuorumNotReached
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
@@ -276,6 +276,27 @@ async def test_no_clock_shortens_the_days_of_a_deleted_version(w, deletion, is_a
         assert await w.remove(version) == 403
     await w.wait(2.1)
     assert "k" not in await w.all_versions()
+
+
+async def test_a_wrong_clock_at_a_restart_makes_no_rule_remove_a_retained_version(w):
+    await w.set_default(DAYS)
+    await w.rules(rule(noncurrent_days=1))
+    await w.fill("k", "k")
+    await w.reboot(30)
+    for days, left in ((DAYS - 1, 2), (1.1, 1)):
+        await w.wait(days)
+        assert len(await w.all_versions()) == left
+
+
+async def test_nodes_that_disagree_do_not_hold_up_the_lifecycle_run(w, old, monkeypatch):
+    async def undecided(*arguments):
+        raise QuorumNotReached
+
+    await w.hide()
+    monkeypatch.setattr(w.tables.agreed_time, "has_passed", undecided)
+    await w.wait(DAYS + 1)
+    assert await w.remove(old) == 503
+    assert await w.all_versions() == ["-k", "k"] and not w.worker._run.running
 
 
 async def test_the_lock_needs_no_room_on_the_disk(w, old, monkeypatch):

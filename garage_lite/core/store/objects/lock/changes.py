@@ -12,8 +12,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.cluster.table.version_changes import UpdateVersion, Versions
-from garage_lite.core.errors import InvalidArgument, NoSuchVersion, NotAllowedHere, ObjectLocked
+from garage_lite.core.errors import (
+    InvalidArgument,
+    NoSuchVersion,
+    NotAllowedHere,
+    ObjectLocked,
+    QuorumNotReached,
+)
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
 from garage_lite.core.model.object_lock.retention import (
@@ -141,7 +148,8 @@ async def remove_unless_locked(
 ) -> bool:
     """Remove a version that a read found, if `is_wanted(live versions, version)` is still true.
 
-    It is left unless it has certainly been noncurrent for `noncurrent_ms`.
+    A lifecycle rule passes `noncurrent_ms`. The version is then left unless that period and its
+    retention have passed in running time, which a wrong clock at a restart does not shorten.
     Return whether this call removed it. Raises ObjectLocked, the errors of `is_wanted`, and those
     of `TableCoordinator.compare_and_set`.
     """
@@ -161,17 +169,19 @@ async def _remove(
     bypass: bool,
     noncurrent_ms: int,
 ) -> bool:
-    now_ms = await _time_of_removal(storage, found, bypass)
     locks, successor = await _binding_locks(storage, prefix, found, bypass), None
     if locks or noncurrent_ms:
-        time = storage.tables.agreed_time
         successor = await successor_of(storage.tables, prefix, found)
+    time = storage.tables.agreed_time
+    try:
+        now_ms = await _time_of_removal(storage, found, bypass)
         await require_ended(time, locks, successor)
-        since_ms = successor and written_ms(successor)
-        if noncurrent_ms and (
-            since_ms is None or not await time.has_passed(since_ms + noncurrent_ms, since_ms)
-        ):
+        if noncurrent_ms and not await _has_expired(time, found, successor, noncurrent_ms):
             return False
+    except QuorumNotReached:
+        if not noncurrent_ms:
+            raise
+        return False  # The nodes that are up disagree. That must not hold up the lifecycle run.
 
     def update(alive: Versions, version: ObjectVersion) -> ObjectVersion | None:
         if not is_wanted(alive, version):
@@ -184,6 +194,18 @@ async def _remove(
 
     removed = await _update(storage, prefix, found, update, deletes_only=True, also=successor)
     return removed is not None
+
+
+async def _has_expired(
+    time: AgreedTime, version: ObjectVersion, successor: ObjectVersion | None, noncurrent_ms: int
+) -> bool:
+    """Return whether the nodes have run through both the version's retention and the period."""
+    if successor is None:
+        return False
+    retention, since_ms = lock_of(version.attributes).retention, written_ms(successor)
+    return await time.has_passed(since_ms + noncurrent_ms, since_ms) and (
+        retention is None or await time.has_passed(retention.until_ms, written_ms(version))
+    )
 
 
 async def _binding_locks(
