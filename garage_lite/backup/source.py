@@ -26,10 +26,7 @@ from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
 from garage_lite.core.disk.fs.atomic import read_whole
-from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
-from garage_lite.core.disk.lsm.recovery import MANIFEST
-from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, parse_file_number
+from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
@@ -49,7 +46,6 @@ from garage_lite.core.model.rowkeys import (
     pending_row,
 )
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
-from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.doctor import WANTED_MAX, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, refuse_unfinished_restore
@@ -145,20 +141,12 @@ class Metadata:
         self.damage = [
             f"The node's metadata is damaged: {each.where.rpartition('/')[2]}: {each.text}"
             for each in findings.reported
-            if each.severity is Severity.DAMAGE
+            if each.severity is Severity.DAMAGE and each.check != REDUNDANCY_CHECK
         ][:PROBLEMS_MAX]
         self._lost: set[BlockHash] = set()
 
     def files(self) -> dict[str, int]:
-        files, directory = self._host.files, self.rows.directory
-        live = {entry.number for entry in self.rows.manifest.sstables}
-        return {
-            name: files.file_size(f"{directory}/{name}")
-            for name in files.names(directory)
-            if name == MANIFEST
-            or parse_file_number(name, LOG_PREFIX) is not None
-            or parse_file_number(name, SSTABLE_PREFIX) in live
-        }
+        return self.rows.file_sizes()
 
     def summary(self, made_ms: int, hostname: str) -> Summary:
         total = Counters()
@@ -176,11 +164,7 @@ class Metadata:
         )
 
     def read(self, name: str, offset: int) -> bytes:
-        file = self._host.files.open(f"{self.rows.directory}/{name}", OpenMode.READ)
-        try:
-            return file.read_at(offset, PIECE_BYTES)
-        finally:
-            file.close()
+        return self.rows.read_file(name, offset, PIECE_BYTES)
 
     def _referenced(self, after: BlockHash | None) -> Iterator[BlockHash]:
         start = b"" if after is None else after_prefix(block_refs_prefix(after))

@@ -25,7 +25,7 @@ from garage_lite.core.block.markers import (
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
 from garage_lite.core.disk.losses import read_losses, record_loss
-from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
+from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.lsm.repair import NewRows, repair
 from garage_lite.core.disk.pack.doctor import INDEX_CHECK, PackCheck
 from garage_lite.core.errors import DataDirError, NodeError, StorageFailed
@@ -61,7 +61,7 @@ MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node 
 """The checks whose findings `--repair` does not fix."""
 LOSSLESS_CHECKS: Final = frozenset({"counter", INDEX_CHECK, REFERENCE_CHECK, DERIVED_CHECK})
 """The checks whose findings `--repair` fixes completely."""
-FILE_CHECKS: Final = frozenset({"manifest", "segment", "log"})
+FILE_CHECKS: Final = frozenset({"manifest", "segment", "log", REDUNDANCY_CHECK})
 """The checks of the metadata's files. `DoctorResult.lost` says whether their findings cost rows."""
 LAYOUT_CHECK: Final = "layout"
 _DIRECTORIES_STATE: Final = "state/data_directories"

@@ -197,10 +197,24 @@ async def test_damaged_metadata_does_not_displace_a_complete_backup():
     host = await backed_up()
     async with host.running() as node:
         await node.node.metadata.flush()
-        host.files.rot(next(path for path in host.files.paths() if "/segment-" in path), 20)
+        segment = next(path for path in host.files.paths() if "/segment-" in path)
+        host.files.remove(segment.replace("/segment-", "/parity-"))
+        host.files.rot(segment, 20)
         created = await node.back_up()
     assert "metadata is damaged" in created.generation.problems[0]
     assert await restored(host, last_complete=True) == OBJECTS
+
+
+@simulated
+async def test_metadata_that_parity_restores_gives_a_complete_backup():
+    host = await backed_up()
+    async with host.running() as node:
+        await node.node.metadata.flush()
+        host.files.rot(next(path for path in host.files.paths() if "/segment-" in path), 20)
+        created = await node.back_up()
+        assert node.node.metadata.status().repairs == 1
+    assert not created.generation.problems
+    assert await restored(host) == OBJECTS
 
 
 @pytest.mark.parametrize("harm", ["flip", "truncate", "remove", "bad sector"])

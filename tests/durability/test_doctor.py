@@ -141,6 +141,7 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     # A killed node may leave SSTables that are not in the manifest.
     live = decode_manifest((metalog / "manifest").read_bytes()).sstables
     segment = metalog / f"segment-{max(live, key=lambda entry: entry.size).number:016x}"
+    segment.with_name(segment.name.replace("segment", "parity")).unlink()
     flipped(segment, segment.stat().st_size // 3)
     found = report(node, "second.json", "--repair")
     assert hurt(found, "segment") == {str(segment)}
@@ -154,7 +155,8 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
 def test_a_node_that_does_not_start_names_the_doctor(node: NodeProcess) -> None:
     key = begun(node)
     node.kill()
-    flipped(node.directory / "meta" / "metalog" / "manifest", 50)
+    for name in ("manifest", "manifest.copy"):
+        (node.directory / "meta" / "metalog" / name).write_bytes(b"damaged")
     with pytest.raises(AssertionError, match="garage-lite doctor --repair"):
         node.start()
     node.kill()

@@ -6,6 +6,7 @@ core/disk/lsm reads and writes the files.
     memtable     the newest rows, in memory
     sstable      format of the immutable sorted files, and their builder
     bloom        the Bloom filter of an SSTable
+    parity       format of the file from which damaged pages of an SSTable are reconstructed
     manifest     the list of live SSTables
     compaction   size-tiered compaction policy
     dead_rows    when dead rows make an SSTable worth rewriting

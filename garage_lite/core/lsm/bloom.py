@@ -10,7 +10,7 @@ A key is hashed without its table's suffix, so one lookup covers all versions of
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from zlib import crc32
 
@@ -21,6 +21,7 @@ _STEP: Final = 512
 """Number of keys inserted between two yields."""
 _SPREAD: Final = 0x9E3779B97F4A7C15
 _WORD: Final = (1 << 64) - 1
+_CHUNK_BYTES: Final = 256
 
 
 def _mask(seed: int) -> int:
@@ -50,6 +51,43 @@ def probe(hashed: int) -> tuple[int, int]:
     """
     spread = hashed * _SPREAD & _WORD
     return spread >> 32, MASKS[spread >> 20 & _MASKS - 1]
+
+
+class CheckedFilter:
+    """The words of a filter that is mapped from its file, verified at each access.
+
+    The kernel may read a mapped page from the disk again at any time. A word that cannot be
+    verified matches every key, so the lookup continues in the SSTable's blocks.
+    """
+
+    __slots__ = ("_checksums", "_mapped", "_on_damage")
+
+    def __init__(self, pieces: Iterable[bytes], on_damage: Callable[[], None]) -> None:
+        """`pieces` are the right bytes of the filter. All but the last are whole chunks."""
+        self._checksums = array(
+            "I",
+            (
+                crc32(piece[at : at + _CHUNK_BYTES])
+                for piece in pieces
+                for at in range(0, len(piece), _CHUNK_BYTES)
+            ),
+        )
+        self._mapped: tuple[memoryview, memoryview] | None = None
+        self._on_damage = on_damage
+
+    def use(self, mapped: memoryview | None) -> None:
+        """Read from these bytes from now on. With None, every key matches."""
+        self._mapped = None if mapped is None else (mapped, mapped.cast("Q"))
+
+    def __getitem__(self, index: int) -> int:
+        mapped = self._mapped
+        if mapped is not None:
+            at = index * 8 & -_CHUNK_BYTES
+            if crc32(mapped[0][at : at + _CHUNK_BYTES]) == self._checksums[at // _CHUNK_BYTES]:
+                return mapped[1][index]
+            self._mapped = None
+            self._on_damage()
+        return _WORD
 
 
 def word_count(keys: int) -> int:

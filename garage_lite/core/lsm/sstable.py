@@ -16,8 +16,8 @@
              bloom crc, [first separator of each index, ...], handles of the indexes]
     trailer  footer length (4) | crc32 of the footer (4) | magic (8)
 
-All integers are little endian. Everything except the Bloom filter is verified on every read. The
-filter is verified when the SSTable is opened, because a lost bit would hide a row.
+All integers are little endian. Everything is verified on every read, except for a Bloom filter that
+is kept in memory. That is verified when the SSTable is opened, because a lost bit would hide a row.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ import struct
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, Protocol
 from zlib import crc32
 
 import msgpack
@@ -50,6 +50,7 @@ _ZSTD_LEVEL: Final = -1
 _PLAIN: Final = b"\x00"
 _ZSTD: Final = b"\x01"
 _BLOOM_CHUNK: Final = 65536
+_PIECE_BYTES: Final = 128 * 1024
 
 Block = tuple[bytes, tuple[bytes, ...], Any]
 """A decoded block: prefix, suffixes, and either the values of a data block or the handles of an
@@ -127,6 +128,83 @@ def decode_footer(data: bytes, crc: int, number: int) -> Footer:
     if format_ != FORMAT or fields[0] != number:
         raise DamagedRow
     return Footer(*fields)
+
+
+class Readable(Protocol):
+    """The bytes of an SSTable. The functions below pass on whatever these methods raise."""
+
+    def size(self) -> int: ...
+
+    def read_at(self, offset: int, length: int) -> bytes: ...
+
+
+def read_trailer(source: Readable) -> tuple[int, int]:
+    """Return the footer's (length, crc32). Raises DamagedRow."""
+    size = source.size()
+    length, crc = decode_trailer(source.read_at(max(0, size - TRAILER_BYTES), TRAILER_BYTES))
+    if length + TRAILER_BYTES > size:
+        raise DamagedRow
+    return length, crc
+
+
+def read_footer(source: Readable, number: int) -> tuple[Footer, int]:
+    """Return the footer of SSTable `number` and its crc32. Raises DamagedRow."""
+    length, crc = read_trailer(source)
+    data = source.read_at(source.size() - TRAILER_BYTES - length, length)
+    return decode_footer(data, crc, number), crc
+
+
+def bloom_pieces(source: Readable, footer: Footer) -> Iterator[bytes]:
+    """Yield the Bloom filter in pieces. Raises DamagedRow after the last one if it is damaged."""
+    crc, end = 0, footer.bloom_offset + 8 * footer.bloom_words
+    for start in range(footer.bloom_offset, end, _PIECE_BYTES):
+        piece = source.read_at(start, min(_PIECE_BYTES, end - start))
+        crc = crc32(piece, crc)
+        yield piece
+    if crc != footer.bloom_crc:
+        raise DamagedRow
+
+
+def verified_pieces(source: Readable, number: int) -> Iterator[bytes]:
+    """Yield all bytes of SSTable `number` in order, without decoding its rows.
+
+    Raises DamagedRow if any byte is wrong. The pieces are valid only once the iteration has ended.
+    """
+    footer, crc = read_footer(source, number)
+    decompressor = zstandard.ZstdDecompressor()
+    end = 0
+    for offset, length in BLOCK_HANDLE.iter_unpack(footer.index_handles):
+        index = source.read_at(offset, length)
+        yield from _verified_blocks(source, decode_block(index, offset, decompressor)[2])
+        yield index
+        end = offset + length
+    padding = source.read_at(end, footer.bloom_offset - end)
+    if any(padding):
+        raise DamagedRow
+    yield padding
+    yield from bloom_pieces(source, footer)
+    end = footer.bloom_offset + 8 * footer.bloom_words
+    tail = source.read_at(end, source.size() - end)
+    body = tail[:-TRAILER_BYTES]
+    if crc32(body) != crc or decode_trailer(tail[-TRAILER_BYTES:]) != (len(body), crc):
+        raise DamagedRow
+    yield tail
+
+
+def _verified_blocks(source: Readable, handles: bytes) -> Iterator[bytes]:
+    """Yield the adjacent blocks of one index, several at a time."""
+    waiting: list[tuple[int, int]] = []
+    for place, (offset, length) in enumerate(BLOCK_HANDLE.iter_unpack(handles), 1):
+        waiting.append((offset, length))
+        start, end = waiting[0][0], offset + length
+        if end - start >= _PIECE_BYTES or place * BLOCK_HANDLE.size == len(handles):
+            piece = source.read_at(start, end - start)
+            for at, size in waiting:
+                block = piece[at - start : at - start + size]
+                if block[:4] != _CRC.pack(crc32(block[4:], at & 0xFFFFFFFF)):
+                    raise DamagedRow
+            waiting = []
+            yield piece
 
 
 class SSTableBuilder:

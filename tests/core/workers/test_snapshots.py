@@ -155,6 +155,8 @@ async def test_a_start_removes_nothing_but_unfinished_ones(tmp_path: Path) -> No
     await store.close()
     shutil.copytree(whole, snapshots / "half")
     (snapshots / "half" / "manifest").unlink()
+    (snapshots / "half" / "manifest.copy").unlink()
+    (whole / "manifest").unlink()  # One copy is enough.
     (snapshots / "mine" / "photos").mkdir(parents=True)
     (snapshots / "mine" / "notes").write_text("where the key is")
     store = await opened(tmp_path / "meta", snapshots)

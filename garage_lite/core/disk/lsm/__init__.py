@@ -7,6 +7,8 @@
     wal_writer       group commit to the WAL files, and their recycling
     memtables        the active and the frozen memtable
     sstable_files    reading and writing SSTable files
+    parity           reading SSTables through their parity files, and repairing both
+    scrubber         verifies and repairs the files of an open store
     live_files       the manifest and the set of live SSTables
     compactor        flushes, compaction and spare WAL files on a background thread
     reclaimer        rewrites SSTables that hold many dead rows

@@ -483,7 +483,7 @@ class Compactor:
     def _write(
         self, batches: Iterator[Batch], limits: SSTableLimits, run: int, tier: int
     ) -> Generator[None, None, _WrittenSSTable]:
-        """Write one SSTable and make its content and name durable. Raises OSError, DamagedRow."""
+        """Write one SSTable with its parity, and make both durable. Raises OSError, DamagedRow."""
         live_files = self._live_files
         number = next(live_files.numbers)
         builder = SSTableBuilder(number, live_files.suffix_bytes)
@@ -491,16 +491,25 @@ class Compactor:
             made = yield from write_sstable(
                 live_files.files, live_files.directory, builder, number, batches, limits
             )
+        except DamagedRow:
+            self._discard(number)
+            raise
         except OSError as error:
             if error.errno in NO_SPACE_ERRNOS:
                 self._discard(number)
             raise
         if not made:
             return _WrittenSSTable(None, None, exhausted=True)
-        live_files.files.sync_directory(live_files.directory)
-        opened = SSTableFile(live_files.files, live_files.directory, number)
+        opened = SSTableFile(
+            live_files.files, live_files.directory, number, builder.size, live_files.filter_room()
+        )
+        try:
+            yield from opened.add_parity()  # which reads the whole file back and verifies it
+        except DamagedRow as error:
+            raise OSError(errno.EIO, f"the newly written {opened.path} can't be read") from error
         if opened.damage:
             raise OSError(errno.EIO, f"a newly written segment can't be read: {opened.damage}")
+        live_files.files.sync_directory(live_files.directory)
         entry = SSTableEntry(
             number, run, tier, builder.rows, builder.size, builder.first, builder.last
         )
@@ -538,10 +547,11 @@ class Compactor:
                 next(steps)
             except StopIteration as end:
                 return (end.value,)
-            self._pause()
+            self.pause()
         return None
 
-    def _pause(self) -> None:
+    def pause(self) -> None:
+        """Let the event loop run. Called on the background thread between two steps."""
         self._reads = 0
         if self._options.pause is not None and not self._should_skip_pause():
             self._options.pause(PAUSE_SECONDS)
@@ -550,7 +560,7 @@ class Compactor:
         """Count a block read on the background thread, and pause after every few."""
         self._reads += 1
         if self._reads >= _READS_PER_PAUSE:
-            self._pause()
+            self.pause()
 
     def _should_skip_pause(self) -> bool:
         sstables = self._live_files.manifest.sstables

@@ -8,12 +8,19 @@ are held in memory, and SSTables are streamed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
-from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_NEW, read_whole
+from garage_lite.core.disk.lsm.parity import ParityState, RepairingReader, finish
+from garage_lite.core.disk.lsm.recovery import (
+    MANIFEST,
+    MANIFEST_COPY,
+    MANIFEST_NEW,
+    load_manifest,
+    missing_end,
+)
 from garage_lite.core.disk.lsm.sstable_files import (
     ABSENT,
     SSTABLE_PREFIX,
@@ -27,6 +34,7 @@ from garage_lite.core.disk.lsm.wal_writer import (
     SPARE_PREFIX,
     numbered_path,
     parse_file_number,
+    recorded_sequence,
 )
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
@@ -38,14 +46,15 @@ from garage_lite.core.lsm.manifest import (
     FORMAT,
     LsmManifest,
     SSTableEntry,
-    correct_bit_flip,
-    decode_manifest,
+    encode_manifest,
 )
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import live_rows, without_ranges
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
-from garage_lite.core.ports import Files
+from garage_lite.core.ports import Buffer, Files, OpenMode
 
+REDUNDANCY_CHECK: Final = "redundancy"
+"""The check that reports damage which parity or the manifest's copy repairs without any loss."""
 _CACHE_BYTES: Final = 8 * MIB
 
 
@@ -75,6 +84,11 @@ class ExaminedStore:
     lost: dict[int, str] = field(default_factory=dict)
     """Descriptions of the lost rows, by the number of each SSTable that lost any."""
     next_number: int = 1
+    stored_manifest: LsmManifest | None = None
+    """The manifest before WAL replay, or None if it is lost."""
+    is_manifest_copy_damaged: bool = False
+    repairable: list[SSTableFile] = field(default_factory=list)
+    """The SSTables whose damage, or whose parity's, can be repaired without loss."""
     _opened: dict[int, SSTableFile] = field(default_factory=dict)
     _access: ReadContext = field(
         default_factory=lambda: ReadContext(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
@@ -144,18 +158,65 @@ class ExaminedStore:
         return without_ranges(batches, entry.drops) if entry.drops else batches
 
     def _salvaged(self, number: int) -> Iterator[Batch]:
-        path = numbered_path(self.directory, SSTABLE_PREFIX, number)
         try:
-            content, _ = read_skipping_bad_pages(self.files, path)
+            content = self.content_of(number)
         except OSError:
             return
         yield from SSTableCheck(content, number, self.suffix_bytes).rows()
+
+    def sstable(self, number: int) -> SSTableFile:
+        return self._opened[number]
+
+    def content_of(self, number: int, *, is_intact: bool = False) -> Buffer:
+        """Return an SSTable with whatever pages its parity restores. Raises OSError."""
+        sstable = None if is_intact else self._opened.get(number)
+        reader = None if sstable is None else sstable.repairing_reader()
+        if reader is None:
+            path = numbered_path(self.directory, SSTABLE_PREFIX, number)
+            return read_skipping_bad_pages(self.files, path)[0]
+        content = bytearray(reader.size())
+        for offset in range(0, len(content), MIB):
+            content[offset : offset + MIB] = reader.read_at(offset, MIB)
+        return content
+
+    def file_sizes(self) -> dict[str, int]:
+        """Return the sizes, by name, of the files that a copy of the store needs.
+
+        They are the sizes for `read_file`. Raises OSError.
+        """
+        sizes = {
+            name: self.files.file_size(f"{self.directory}/{name}")
+            for name in self.files.names(self.directory)
+            if name == MANIFEST
+            or parse_file_number(name, LOG_PREFIX) is not None
+            or parse_file_number(name, SSTABLE_PREFIX) in self._opened
+        }
+        if self.stored_manifest is not None:
+            sizes[MANIFEST] = len(encode_manifest(self.stored_manifest))
+        for sstable in self._opened.values():
+            if reader := self._repairing_reader(sstable):
+                sizes[sstable.path.rpartition("/")[2]] = reader.size()
+        return dict(sorted(sizes.items()))
+
+    def read_file(self, name: str, offset: int, length: int) -> bytes:
+        """Read part of a file, repaired as far as redundancy allows. Raises OSError."""
+        if name == MANIFEST and self.stored_manifest is not None:
+            return encode_manifest(self.stored_manifest)[offset : offset + length]
+        sstable = self._opened.get(parse_file_number(name, SSTABLE_PREFIX) or 0)
+        if sstable is not None and (reader := self._repairing_reader(sstable)):
+            return reader.read_at(offset, length)
+        with closing(self.files.open(f"{self.directory}/{name}", OpenMode.READ)) as file:
+            return file.read_at(offset, length)
+
+    def _repairing_reader(self, sstable: SSTableFile) -> RepairingReader | None:
+        is_damaged = sstable in self.repairable or sstable.number in self.gaps
+        return sstable.repairing_reader() if is_damaged else None
 
     def open_sstables(self) -> None:
         """Open the SSTables, so that `get` and `scan` can read their rows."""
         entries = self.manifest.sstables
         self._opened = {
-            e.number: SSTableFile(self.files, self.directory, e.number) for e in entries
+            e.number: SSTableFile(self.files, self.directory, e.number, e.size) for e in entries
         }
         self._view = SSTableSet(entries, self._opened, self.suffix_bytes)
 
@@ -192,12 +253,21 @@ def examine(
         names = files.names(directory)
     except OSError as error:
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
-    manifest, rewrite = _manifest(files, directory, names, new_id, findings)
     access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))
-    found = ExaminedStore(
-        files, directory, suffix_bytes, manifest, rewrite, manifest.sequence, _access=access
-    )
-    if manifest.store_id == new_id and rewrite:
+    found = ExaminedStore(files, directory, suffix_bytes, LsmManifest(new_id), _access=access)
+    try:
+        _examine(found, names, findings)
+    except OSError as error:
+        found.close()
+        raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
+    return found
+
+
+def _examine(found: ExaminedStore, names: list[str], findings: Findings) -> None:
+    _load_manifest(found, names, findings)
+    manifest, directory = found.manifest, found.directory
+    found.sequence = manifest.sequence
+    if found.rewrite and found.stored_manifest is None:
         found.possible_losses = [
             f"{directory}/{MANIFEST} was lost; the order of the segments was guessed"
         ]
@@ -205,11 +275,24 @@ def examine(
     for line in manifest.damage:
         findings.note("manifest", f"{directory}/{MANIFEST}", f"previously recorded: {line}")
     _replay(found, names, findings)
-    for entry in found.manifest.sstables:
-        _check_sstable(found, entry, names, findings)
-    _report_leftovers(found, names, findings)
     found.open_sstables()
-    return found
+    for entry in found.manifest.sstables:
+        sstable = found.sstable(entry.number)
+        state = finish(sstable.check())
+        if isinstance(state, RepairingReader):
+            _report_repairable(found, sstable, sstable.path, findings)
+            continue
+        if state is ParityState.DAMAGED:
+            _report_repairable(found, sstable, sstable.parity_path, findings)
+        _check_sstable(found, entry, findings, is_intact=state is not None)
+    _report_leftovers(found, names, findings)
+
+
+def _report_repairable(
+    found: ExaminedStore, sstable: SSTableFile, path: str, findings: Findings
+) -> None:
+    findings.damage(REDUNDANCY_CHECK, path, "it is damaged, and repairable without loss")
+    found.repairable.append(sstable)
 
 
 def _next_number(names: list[str], manifest: LsmManifest) -> int:
@@ -222,39 +305,29 @@ def _next_number(names: list[str], manifest: LsmManifest) -> int:
     return max([manifest.next_number, *[number + 1 for number in numbers]])
 
 
-def _manifest(
-    files: Files, directory: str, names: list[str], new_id: bytes, findings: Findings
-) -> tuple[LsmManifest, bool]:
-    path = f"{directory}/{MANIFEST}"
-    if MANIFEST in names:
-        try:
-            data = read_whole(files, path)
-            try:
-                return decode_manifest(data), False
-            except StorageFailed:
-                corrected = correct_bit_flip(data)
-                if corrected is not None:
-                    manifest = decode_manifest(corrected)
-                    findings.damage(
-                        "manifest", path, "it has a single-bit error, which can be repaired"
-                    )
-                    return manifest, True
-        except (OSError, StorageFailed, ValueError, TypeError, LookupError) as error:
-            findings.damage("manifest", path, f"it can't be read ({error})")
-        else:
-            findings.damage("manifest", path, "it is damaged")
-    elif any(
+def _load_manifest(found: ExaminedStore, names: list[str], findings: Findings) -> None:
+    files, directory = found.files, found.directory
+    loaded = load_manifest(files, directory, names)
+    if loaded is not None:
+        found.manifest = found.stored_manifest = loaded.manifest
+        found.rewrite = loaded.damaged == MANIFEST
+        found.is_manifest_copy_damaged = loaded.damaged == MANIFEST_COPY
+        if loaded.damaged:
+            state = "damaged" if loaded.damaged in names else "missing"
+            text = f"it is {state}, and repairable without loss"
+            findings.damage(REDUNDANCY_CHECK, f"{directory}/{loaded.damaged}", text)
+    elif MANIFEST in names or any(
         parse_file_number(name, SSTABLE_PREFIX) or parse_file_number(name, LOG_PREFIX)
         for name in names
     ):
-        findings.damage("manifest", path, "it is missing")
-    elif any(name != MANIFEST_NEW for name in names):
+        text = "it is damaged" if MANIFEST in names else "it is missing"
+        findings.damage("manifest", f"{directory}/{MANIFEST}", text)
+        found.manifest = _rebuild_manifest(files, directory, names, found.manifest.store_id)
+        found.rewrite = True
+    elif any(not name.startswith(MANIFEST) for name in names):
         raise DataDirError(
             f"{directory} holds files but no metadata: it is not a metadata directory"
         )
-    else:
-        return LsmManifest(new_id), False
-    return _rebuild_manifest(files, directory, names, new_id), True
 
 
 def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: bytes) -> LsmManifest:
@@ -274,8 +347,8 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
         if opened is None or number is None:
             continue
         footer = opened.footer
+        size = opened.source().size() if footer else files.file_size(f"{directory}/{name}")
         opened.close()
-        size = files.file_size(f"{directory}/{name}")
         tier = max(0, (size // MIB).bit_length() // 2)
         known = (0, b"", b"\xff") if footer is None else (footer.rows, footer.first, footer.last)
         entries.append(SSTableEntry(number, number, tier, known[0], size, *known[1:]))
@@ -298,6 +371,13 @@ def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
             found.damage.append(f"{path}: {line}")
             found.damaged_logs += [each for each in (before, name) if each]
         before = name
+    recorded = recorded_sequence(names)
+    if recorded > found.sequence and (found.sequence or not found.possible_losses):
+        line = missing_end(found.sequence, recorded)
+        findings.damage("log", found.directory, line)
+        found.damage.append(f"{found.directory}: {line}")
+        found.damaged_logs += filter(None, [before])
+    found.sequence = max(found.sequence, recorded)
     found.damaged_logs = list(dict.fromkeys(found.damaged_logs))
 
 
@@ -370,16 +450,17 @@ def _apply(found: ExaminedStore, kind: int, rows: list[Any]) -> bool:
 
 
 def _check_sstable(
-    found: ExaminedStore, entry: SSTableEntry, names: list[str], findings: Findings
+    found: ExaminedStore, entry: SSTableEntry, findings: Findings, *, is_intact: bool
 ) -> None:
+    """Check the rows of an SSTable. `is_intact` says whether all its checksums are right."""
     path = numbered_path(found.directory, SSTABLE_PREFIX, entry.number)
-    if path.rpartition("/")[2] not in names:
+    if not found.files.exists(path):
         findings.damage("segment", path, f"it is missing, with {entry.rows} rows")
         found.gaps[entry.number] = [LostRange(None, None)]
         found.lost[entry.number] = f"{path}: its {entry.rows} rows are lost"
         return
     try:
-        content, _ = read_skipping_bad_pages(found.files, path)
+        content = found.content_of(entry.number, is_intact=is_intact)
     except OSError as error:
         findings.damage("segment", path, f"it can't be read ({error})")
         found.gaps[entry.number] = [LostRange(None, None)]

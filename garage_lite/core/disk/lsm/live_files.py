@@ -16,16 +16,23 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.lsm.recovery import write_manifest
+from garage_lite.core.disk.lsm.parity import PARITY_PREFIX
+from garage_lite.core.disk.lsm.recovery import repair_manifest, write_manifest
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile, SSTableSet
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
+from garage_lite.core.limits import MEMORY_BLOOM_FILTERS
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.manifest import LsmManifest, Range, SSTableEntry
+from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.ports import Files
 
 _log: Final = logging.getLogger("garage_lite.core.disk.metadata_tiers")
 
 Entries = tuple[SSTableEntry, ...]
+
+
+def _stored_bytes(manifest: LsmManifest) -> int:
+    return sum([entry.size + parity_bytes(entry.size) for entry in manifest.sstables])
 
 
 class LiveFiles:
@@ -36,6 +43,7 @@ class LiveFiles:
         files: Files,
         directory: str,
         manifest: LsmManifest,
+        written: LsmManifest | None,
         opened: dict[int, SSTableFile],
         suffix_bytes: Mapping[int, int],
         numbers: Iterator[int],
@@ -51,6 +59,23 @@ class LiveFiles:
         """Lock held while the files on disk change, and while a snapshot is taken."""
         self._pool = pool
         self.view = SSTableSet(manifest.sstables, opened, suffix_bytes)
+        self.stored_bytes = _stored_bytes(manifest)
+        """The size of the SSTables with their parity, including parity that is yet to be added."""
+        self.repaired: list[str] = []
+        """Descriptions of damage to removed SSTables that has not been reported yet."""
+        self._written = written
+        """The manifest as it is on disk, or None if that is unknown."""
+        self._wake_scrubber: Callable[[], None] = lambda: None
+
+    def watch(self, wake: Callable[[], None]) -> None:
+        """Call `wake`, from any thread, whenever an SSTable may need repair or parity."""
+        self._wake_scrubber = wake
+        for sstable in self.opened.values():
+            sstable.suspicion.on_raised = wake
+
+    def filter_room(self) -> int:
+        """Return the memory that is left for the Bloom filter of a new SSTable."""
+        return MEMORY_BLOOM_FILTERS - sum([s.filter_bytes for s in list(self.opened.values())])
 
     def drop(self, dropped: Range) -> None:
         """Hide the rows of a range from now on. The drop's WAL record must already be durable."""
@@ -58,7 +83,10 @@ class LiveFiles:
 
     def damage(self) -> tuple[str, ...]:
         """Return descriptions of all known damage."""
-        return (*self.manifest.damage, *(s.damage for s in self.opened.values() if s.damage))
+        return (*self.manifest.damage, *self.sstable_damage())
+
+    def sstable_damage(self) -> tuple[str, ...]:
+        return tuple([each.damage for each in self.opened.values() if each.damage])
 
     async def change(
         self,
@@ -87,13 +115,29 @@ class LiveFiles:
             loop = asyncio.get_running_loop()
             if made is not None:
                 self.opened[made.number] = made
+                made.suspicion.on_raised = self._wake_scrubber
             manifest = edited()
             await loop.run_in_executor(self._pool, self._write, manifest, then)
             self._publish(edited())  # edit again: ranges may have been dropped during the write
             live = {entry.number for entry in self.manifest.sstables}
-            retired = [self.opened.pop(number).path for number in set(self.opened) - live]
+            retired = [self.opened.pop(number) for number in set(self.opened) - live]
+            self.repaired += filter(None, [sstable.take_repair() for sstable in retired])
+            if self.repaired or (made is not None and made.needs_check):
+                self._wake_scrubber()
             if retired:
-                await loop.run_in_executor(self._pool, self._remove, retired)
+                paths = [path for each in retired for path in (each.path, each.parity_path)]
+                del retired
+                await loop.run_in_executor(self._pool, self._remove, paths)
+
+    async def check_manifest(self) -> str:
+        """Verify both copies of the manifest, and rewrite them if necessary. Return a description
+        of the damage, or "" if there was none."""
+        async with self.lock:
+            if self._written is None:
+                return ""
+            return await asyncio.get_running_loop().run_in_executor(
+                self._pool, repair_manifest, self.files, self.directory, self._written
+            )
 
     async def forget_damage(self, then: Callable[[], None]) -> None:
         """Write a manifest without recorded damage, then run `then` in the background.
@@ -114,9 +158,7 @@ class LiveFiles:
         async with self.lock:
             loop = asyncio.get_running_loop()
             manifest = replace(self.manifest, format=format_, next_number=next(self.numbers))
-            await loop.run_in_executor(
-                self._pool, write_manifest, self.files, self.directory, manifest
-            )
+            await loop.run_in_executor(self._pool, self._write, manifest, lambda: None)
             self._publish(replace(self.manifest, format=format_))
 
     async def disk_usage(self) -> tuple[int, int]:
@@ -131,7 +173,7 @@ class LiveFiles:
         return sum(sizes.values()), sum(wal)
 
     async def kept_by_snapshots(self, parent: str) -> dict[int, int]:
-        """Return the sizes, by number, of the SSTables in the snapshots under `parent`.
+        """Return the sizes, by number, of the SSTables and parity in the snapshots in `parent`.
 
         Snapshots on another file system are ignored, because they use none of the store's space.
         """
@@ -142,9 +184,11 @@ class LiveFiles:
                 if self.files.device(parent) != self.files.device(self.directory):
                     return kept
                 for folder in [name for name in self.files.names(parent) if name.endswith("/")]:
-                    for name, size in self._sizes(f"{parent}/{folder[:-1]}").items():
+                    sizes = self._sizes(f"{parent}/{folder[:-1]}")
+                    for name, size in sizes.items():
                         if (number := parse_file_number(name, SSTABLE_PREFIX)) is not None:
-                            kept[number] = size
+                            parity = PARITY_PREFIX + name.removeprefix(SSTABLE_PREFIX)
+                            kept[number] = size + sizes.get(parity, 0)
             except FileNotFoundError:
                 pass  # No snapshot has been taken, or the operator is removing one.
             except OSError as error:
@@ -163,15 +207,20 @@ class LiveFiles:
 
     def _publish(self, manifest: LsmManifest) -> None:
         self.manifest = manifest
+        self.stored_bytes = _stored_bytes(manifest)
         self.view = SSTableSet(manifest.sstables, self.opened, self.suffix_bytes)
 
     def _write(self, manifest: LsmManifest, then: Callable[[], None]) -> None:
+        self._written = None
         write_manifest(self.files, self.directory, manifest)
+        self._written = manifest
         then()
 
     def _remove(self, paths: list[str]) -> None:
         for path in paths:
             try:
                 self.files.remove(path)
+            except FileNotFoundError:
+                pass  # An SSTable need not have parity.
             except OSError as error:
                 _log.warning("%s can't be removed until the next start: %s", path, error)

@@ -85,7 +85,13 @@ class MetadataStatus:
     compaction_error: str
     """Reason why compaction has stopped, or ""."""
     quarantined: tuple[str, ...] = ()
-    """Names of the damaged WAL files that are kept until `forget_damage`, oldest first."""
+    """Names of the damaged WAL files that are kept, oldest first."""
+    repaired: tuple[str, ...] = ()
+    """Descriptions of the most recent damage that redundancy has made good."""
+    repairs: int = 0
+    """Number of such repairs since startup."""
+    parity_bytes: int = 0
+    sstables_without_parity: int = 0
 
     @property
     def rows(self) -> int:

@@ -1,34 +1,62 @@
 """Opens a metadata directory: reads the manifest, replays the WAL and removes garbage.
 
 These functions block. They run in an executor before the store is constructed.
+
+The manifest is stored twice. Both files are durable before anything that an earlier manifest needs
+is removed, so after a crash between the two writes either one is right. An older release writes
+only the first file. The second is therefore used only if everything that it refers to still exists.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.parity import (
+    NEW_SUFFIX,
+    NOT_DAMAGE_ERRNOS,
+    PARITY_PREFIX,
+    finish,
+    write_file,
+)
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
 from garage_lite.core.disk.lsm.wal_writer import (
     DAMAGED_SUFFIX,
     LOG_PREFIX,
+    NO_SPACE_ERRNOS,
+    SEQUENCE_PREFIX,
     SPARE_PREFIX,
     numbered_path,
+    numbers_in,
     parse_file_number,
+    recorded_sequence,
 )
 from garage_lite.core.errors import DataDirError, StorageFailed
+from garage_lite.core.limits import MEMORY_BLOOM_FILTERS
 from garage_lite.core.lsm.compaction import with_drop
-from garage_lite.core.lsm.manifest import LsmManifest, decode_manifest, encode_manifest
+from garage_lite.core.lsm.manifest import (
+    LsmManifest,
+    correct_bit_flip,
+    decode_manifest,
+    encode_manifest,
+)
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.ports import Files, OpenMode
 
+_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+
 MANIFEST: Final = "manifest"
+MANIFEST_COPY: Final = "manifest.copy"
 MANIFEST_NEW: Final = "manifest.new"
 SNAPSHOTS: Final = "snapshots"
+QUARANTINE_DIRECTORY: Final = "damaged"
+"""Subdirectory of the metadata directory that holds quarantined files."""
 
 
 @dataclass
@@ -46,21 +74,134 @@ class Recovered:
     damaged: set[int] = field(default_factory=set)
     """Uses of the closed WAL files that could not be read completely."""
     quarantined: list[str] = field(default_factory=list)
+    written: LsmManifest | None = None
+    """The manifest as it is on disk."""
+    recorded: int = 0
+    """The number in the name of the sequence file."""
+    repaired: list[str] = field(default_factory=list)
+    """Descriptions of damage that has cost nothing."""
 
 
 def write_manifest(files: Files, directory: str, manifest: LsmManifest) -> None:
-    """Replace the manifest and return once it is durable."""
-    new = f"{directory}/{MANIFEST_NEW}"
-    if files.exists(new):
-        files.remove(new)
-    file = files.open(new, OpenMode.CREATE)
-    try:
-        file.write_at(0, [encode_manifest(manifest)])
-        file.sync()
-    finally:
-        file.close()
-    files.rename(new, f"{directory}/{MANIFEST}")
+    """Replace both copies of the manifest and return once they are durable."""
+    content = encode_manifest(manifest)
+    _replace(files, f"{directory}/{MANIFEST}", content)
+    _replace_copy(files, directory, content)
     files.sync_directory(directory)
+
+
+def _replace(files: Files, path: str, content: bytes) -> None:
+    finish(write_file(files, path + NEW_SUFFIX, [content]))
+    files.rename(path + NEW_SUFFIX, path)
+
+
+def _replace_copy(files: Files, directory: str, content: bytes) -> None:
+    """Replace the second copy. A full disk does without one, so that deleting still works."""
+    path = f"{directory}/{MANIFEST_COPY}"
+    try:
+        _replace(files, path, content)
+    except OSError as error:
+        if error.errno not in NO_SPACE_ERRNOS:
+            raise
+        if files.exists(path + NEW_SUFFIX):
+            files.remove(path + NEW_SUFFIX)
+        if _read_if_possible(files, path) not in (None, content):
+            files.remove(path)
+
+
+def repair_manifest(files: Files, directory: str, manifest: LsmManifest) -> str:
+    """Make both copies on disk equal `manifest`. Return a description of the damage, or ""."""
+    content = encode_manifest(manifest)
+    paths = [f"{directory}/{name}" for name in (MANIFEST, MANIFEST_COPY)]
+    line = ""
+    try:
+        for path in filter(files.exists, paths):
+            files.uncache(path)
+        first, second = [_read_if_possible(files, path) for path in paths]
+        if first != content or second not in (None, content):
+            line = f"{paths[first == content]} was damaged, and its content was restored."
+        if first != content or second != content:
+            write_manifest(files, directory, manifest)
+    except OSError as error:
+        _log.warning("%s could not be verified or repaired: %s", paths[0], error)
+    return line
+
+
+class LoadedManifest(NamedTuple):
+    manifest: LsmManifest
+    damaged: str
+    """The name of the copy that is damaged, or ""."""
+    is_in_both: bool
+
+
+def load_manifest(files: Files, directory: str, names: Sequence[str]) -> LoadedManifest | None:
+    """Return the current manifest from either copy, or None if neither can be trusted.
+
+    Nothing is written. Raises OSError, or DataDirError if the format is not supported.
+    """
+    content = _read_if_possible(files, f"{directory}/{MANIFEST}")
+    copied = _read_if_possible(files, f"{directory}/{MANIFEST_COPY}")
+    first = _decoded(content)
+    if first is not None and copied == content:
+        return LoadedManifest(first, "", is_in_both=True)
+    try:
+        second = _decoded(copied)
+    except DataDirError:
+        if first is None:
+            raise
+        return LoadedManifest(first, "", is_in_both=False)  # left by a newer version
+    if second is not None and (first is None or _supersedes(second, first)):
+        is_needed = first is None or not _is_current(files, directory, names, first)
+        if is_needed and _is_current(files, directory, names, second):
+            return LoadedManifest(second, MANIFEST, is_in_both=False)
+    if first is not None:
+        is_damaged = copied is not None and second is None
+        return LoadedManifest(first, MANIFEST_COPY if is_damaged else "", is_in_both=False)
+    corrected = _decoded(correct_bit_flip(content or b""))
+    return None if corrected is None else LoadedManifest(corrected, MANIFEST, is_in_both=False)
+
+
+def _read_if_possible(files: Files, path: str) -> bytes | None:
+    """Return a file's content, None if it does not exist, or no bytes if the disk fails."""
+    try:
+        return read_whole(files, path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        if error.errno in NOT_DAMAGE_ERRNOS:
+            raise
+        return b""
+
+
+def _decoded(content: bytes | None) -> LsmManifest | None:
+    try:
+        return decode_manifest(content or b"")
+    except (StorageFailed, ValueError, TypeError, LookupError):
+        return None
+
+
+def _supersedes(one: LsmManifest, other: LsmManifest) -> bool:
+    return one.store_id == other.store_id and one.next_number > other.next_number
+
+
+def _is_current(files: Files, directory: str, names: Sequence[str], manifest: LsmManifest) -> bool:
+    """Return whether a manifest's SSTables exist and the WAL continues where they end."""
+    present = set(numbers_in(names, SSTABLE_PREFIX))
+    listed = {entry.number for entry in manifest.sstables}
+    if not listed <= present:
+        return False
+    for use in numbers_in(names, LOG_PREFIX):
+        content, _ = read_skipping_bad_pages(files, numbered_path(directory, LOG_PREFIX, use))
+        for record in WalReader(content, use):
+            if record.sequence > manifest.sequence:
+                return record.sequence == manifest.sequence + 1
+    # Without newer records, a finished SSTable that is not listed may be a later flush. If it has
+    # parity, it is from this release, whose sequence file would reveal that.
+    for number in present - listed - set(numbers_in(names, PARITY_PREFIX)):
+        with closing(SSTableFile(files, directory, number)) as unlisted:
+            if unlisted.footer is not None and number >= manifest.next_number:
+                return False
+    return recorded_sequence(names) <= manifest.sequence
 
 
 def read_whole(files: Files, path: str) -> bytes:
@@ -79,19 +220,22 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     cannot be read.
     """
     try:
-        manifest = _read_manifest(files, directory, new_id)
-        found = Recovered(manifest, manifest.sequence, manifest.next_number)
+        found = _read_manifest(files, directory, new_id)
         names = files.names(directory)
         for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX):
-            numbers = [n for name in names if (n := parse_file_number(name, prefix)) is not None]
-            found.next_number = max(found.next_number, *[n + 1 for n in numbers], 1)
+            found.next_number = max(
+                found.next_number, *[n + 1 for n in numbers_in(names, prefix)], 1
+            )
         _find_spares(files, directory, names, found, log_file_bytes)
         found.quarantined += [name for name in names if name.endswith(DAMAGED_SUFFIX)]
         _replay(files, directory, names, found)
+        room = MEMORY_BLOOM_FILTERS
+        for entry in found.manifest.sstables:
+            opened = SSTableFile(files, directory, entry.number, entry.size, room)
+            found.opened[entry.number] = opened
+            room -= opened.filter_bytes
         _remove_garbage(files, directory, names, found)
         _trim_if_stuck(files, directory, found, log_file_bytes)
-        for entry in found.manifest.sstables:
-            found.opened[entry.number] = SSTableFile(files, directory, entry.number)
     except (PermissionError, NotADirectoryError, FileNotFoundError) as error:
         raise DataDirError(f"the metadata directory {directory} can't be used: {error}") from error
     except OSError as error:
@@ -99,21 +243,48 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     return found
 
 
-def _read_manifest(files: Files, directory: str, new_id: bytes) -> LsmManifest:
-    path = f"{directory}/{MANIFEST}"
-    if files.exists(path):
-        return decode_manifest(read_whole(files, path))
-    make_directory_durably(files, directory)
-    unexpected = [n for n in files.names(directory) if n != MANIFEST_NEW]
+def _read_manifest(files: Files, directory: str, new_id: bytes) -> Recovered:
+    """Load or create the manifest, and bring its two copies into agreement."""
+    if not files.exists(f"{directory}/{MANIFEST}"):
+        make_directory_durably(files, directory)
+    names = files.names(directory)
+    loaded = load_manifest(files, directory, names)
+    if loaded is None:
+        loaded = LoadedManifest(LsmManifest(new_id), "", is_in_both=False)
+        _refuse_unless_empty(directory, names)
+    manifest = loaded.manifest
+    found = Recovered(manifest, manifest.sequence, manifest.next_number, written=manifest)
+    if loaded.damaged:
+        found.repaired.append(
+            f"{directory}/{loaded.damaged} was damaged, and its content was restored."
+        )
+    if MANIFEST in names and loaded.damaged != MANIFEST:
+        if not loaded.is_in_both:
+            files.sync_directory(directory)  # The copy must not outlive a manifest that is older.
+            _replace_copy(files, directory, encode_manifest(manifest))
+            files.sync_directory(directory)
+        return found
+    try:
+        write_manifest(files, directory, manifest)
+    except OSError as error:
+        if not loaded.damaged or error.errno not in NO_SPACE_ERRNOS:
+            raise
+        _log.warning("%s/%s can't be rewritten yet: %s", directory, MANIFEST, error)
+    return found
+
+
+def _refuse_unless_empty(directory: str, names: Sequence[str]) -> None:
+    if MANIFEST in names:
+        raise StorageFailed("the metadata manifest is damaged")
+    if numbers_in(names, SSTABLE_PREFIX) or numbers_in(names, LOG_PREFIX):
+        raise StorageFailed(f"the metadata manifest in {directory} is missing")
+    unexpected = [name for name in names if name not in (MANIFEST_NEW, MANIFEST_COPY + NEW_SUFFIX)]
     if unexpected:
         raise DataDirError(
             f"{directory} holds files but no metadata manifest (for example {unexpected[0]}): it "
             "is not a metadata directory, or its manifest was lost. Use an empty directory, or "
             "restore a snapshot"
         )
-    manifest = LsmManifest(new_id)
-    write_manifest(files, directory, manifest)
-    return manifest
 
 
 def _find_spares(
@@ -130,7 +301,7 @@ def _find_spares(
 
 
 def _replay(files: Files, directory: str, names: list[str], found: Recovered) -> None:
-    uses = [use for name in names if (use := parse_file_number(name, LOG_PREFIX)) is not None]
+    uses = numbers_in(names, LOG_PREFIX)
     damage = list(found.manifest.damage)
     for place, use in enumerate(uses):
         path = numbered_path(directory, LOG_PREFIX, use)
@@ -160,6 +331,11 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
             file.close()
         found.ends[use] = reader.end
         found.closed.append((use, last or found.sequence))
+    found.recorded = recorded_sequence(names)
+    if found.recorded > found.sequence:
+        damage.append(f"{directory}: {missing_end(found.sequence, found.recorded)}")
+        found.damaged.update(uses[-1:])
+        found.sequence = found.recorded  # so that no number is used twice
     found.manifest = replace(found.manifest, damage=tuple(dict.fromkeys(damage)))
 
 
@@ -183,6 +359,11 @@ def _trim_if_stuck(files: Files, directory: str, found: Recovered, log_file_byte
                 file.close()
 
 
+def missing_end(found: int, recorded: int) -> str:
+    """Describe a WAL that ends with record `found` although it once reached `recorded`."""
+    return f"records {found + 1} to {recorded} are missing from the end of the log"
+
+
 def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:
     if kind == DROP:
         for start, end in rows:
@@ -195,11 +376,21 @@ def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:
 
 
 def _remove_garbage(files: Files, directory: str, names: list[str], found: Recovered) -> None:
-    """Remove unfinished snapshots and the SSTables that the manifest does not list."""
+    """Remove unfinished files and snapshots, and the SSTables that the manifest does not list.
+
+    After any damage, the manifest may be incomplete or outdated, so those SSTables are quarantined.
+    """
     live = {entry.number for entry in found.manifest.sstables}
+    is_doubtful = bool(
+        found.manifest.damage or found.repaired or any(s.damage for s in found.opened.values())
+    )
     for name in names:
-        number = parse_file_number(name, SSTABLE_PREFIX)
-        if (number is not None and number not in live) or name == MANIFEST_NEW:
+        number = parse_file_number(name, SSTABLE_PREFIX) or parse_file_number(name, PARITY_PREFIX)
+        is_unlisted = number is not None and number not in live
+        is_outdated = parse_file_number(name, SEQUENCE_PREFIX) not in (None, found.recorded)
+        if is_unlisted and is_doubtful:
+            _quarantine(files, directory, name)
+        elif is_unlisted or is_outdated or (name.endswith(NEW_SUFFIX) and _is_store_file(name)):
             files.remove(f"{directory}/{name}")
     if SNAPSHOTS + "/" in names:
         for name in files.names(f"{directory}/{SNAPSHOTS}"):
@@ -208,20 +399,38 @@ def _remove_garbage(files: Files, directory: str, names: list[str], found: Recov
                 remove_snapshot(files, snapshot)
 
 
+def _quarantine(files: Files, directory: str, name: str) -> None:
+    target = f"{directory}/{QUARANTINE_DIRECTORY}/{name}"
+    while files.exists(target + DAMAGED_SUFFIX):
+        target += "+"
+    try:
+        make_directory_durably(files, f"{directory}/{QUARANTINE_DIRECTORY}")
+        files.rename(f"{directory}/{name}", target + DAMAGED_SUFFIX)
+    except OSError as error:
+        if error.errno not in NO_SPACE_ERRNOS:
+            raise
+        _log.warning("%s/%s can't be quarantined: %s", directory, name, error)
+
+
+def _is_store_file(name: str) -> bool:
+    name = name.removesuffix(NEW_SUFFIX)
+    prefixes = (SSTABLE_PREFIX, PARITY_PREFIX, LOG_PREFIX, SEQUENCE_PREFIX)
+    return name in (MANIFEST, MANIFEST_COPY) or any(numbers_in([name], p) for p in prefixes)
+
+
+def has_manifest(names: Sequence[str]) -> bool:
+    return MANIFEST in names or MANIFEST_COPY in names
+
+
 def is_unfinished(names: Sequence[str]) -> bool:
     """Return whether the names are exclusively files of a snapshot that has no manifest yet."""
-    return bool(names) and all(
-        name == MANIFEST_NEW
-        or parse_file_number(name, SSTABLE_PREFIX) is not None
-        or parse_file_number(name, LOG_PREFIX) is not None
-        for name in names
-    )
+    return bool(names) and not has_manifest(names) and all(map(_is_store_file, names))
 
 
 def remove_snapshot(files: Files, path: str) -> None:
     """Remove a snapshot directory. The manifest is removed first, so that a partial snapshot never
     looks complete."""
     names = files.names(path)
-    for name in sorted(names, key=lambda name: name != MANIFEST):
+    for name in sorted(names, key=lambda name: name not in (MANIFEST, MANIFEST_COPY)):
         files.remove(f"{path}/{name}")
     files.remove_directory(path)

@@ -1,10 +1,11 @@
 """Rebuilds a usable store from the readable content of a damaged metadata directory.
 
-The repair only adds files and quarantines files. The readable rows of each damaged SSTable are
-written to a replacement. If the WAL is damaged, its intact records become the newest SSTable. A new
-manifest then replaces the old one, of which a copy is kept. The new manifest records what was lost,
-so that the node knows at its next startup that it must recover rows from its peers, and scan all
-its packs before it compacts any.
+Whatever parity can restore is first repaired in place. Beyond that, the repair only adds files and
+quarantines files. The readable rows of each damaged SSTable are written to a replacement. If the
+WAL is damaged, its intact records become the newest SSTable. A new manifest then replaces the old
+one, of which a copy is kept. The new manifest records what was lost, so that the node knows at its
+next startup that it must recover rows from its peers, and scan all its packs before it compacts
+any.
 
 Damaged files are moved to a separate directory, which startup never touches. A crash at any point
 leaves either the original state or the repaired one.
@@ -22,7 +23,13 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.lsm.doctor import ExaminedStore
-from garage_lite.core.disk.lsm.recovery import MANIFEST, write_manifest
+from garage_lite.core.disk.lsm.parity import finish
+from garage_lite.core.disk.lsm.recovery import (
+    MANIFEST,
+    MANIFEST_COPY,
+    QUARANTINE_DIRECTORY,
+    write_manifest,
+)
 from garage_lite.core.disk.lsm.sstable_files import (
     SSTABLE_PREFIX,
     SSTableFile,
@@ -37,8 +44,6 @@ from garage_lite.core.lsm.merge import reblock
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
 
-QUARANTINE_DIRECTORY: Final = "damaged"
-"""Subdirectory of the metadata directory that holds quarantined files."""
 _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
 _UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
@@ -92,12 +97,13 @@ def repair(found: ExaminedStore, rebuild: Rebuild | None = None) -> list[str]:
     except for files that have not been quarantined.
     """
     try:
+        restored = _repair_from_redundancy(found)
         try:
             manifest, done = _prepare(found, rebuild)
         except BaseException:
             _remove_new_sstables(found)
             raise
-        return [] if manifest is None else done + _commit(found, manifest)
+        return restored if manifest is None else restored + done + _commit(found, manifest)
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise StorageFailed(
@@ -105,6 +111,22 @@ def repair(found: ExaminedStore, rebuild: Rebuild | None = None) -> list[str]:
                 " copy the directory to a larger disk, and repair again"
             ) from error
         raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
+
+
+def _repair_from_redundancy(found: ExaminedStore) -> list[str]:
+    done = []
+    for sstable in found.repairable:
+        finish(sstable.repair())
+        if sstable.damage:
+            raise OSError(errno.EIO, sstable.damage)
+        if sstable.is_suspect:
+            raise OSError(errno.ENOSPC, sstable.path)
+        parity = "is intact" if sstable.has_parity else "will be written once there is space"
+        done.append(f"{sstable.path.rpartition('/')[2]} has all its rows, and its parity {parity}")
+    if found.is_manifest_copy_damaged and found.stored_manifest is not None:
+        write_manifest(found.files, found.directory, found.stored_manifest)
+        done.append(f"{MANIFEST_COPY} was written again")
+    return done
 
 
 def _prepare(found: ExaminedStore, rebuild: Rebuild | None) -> tuple[LsmManifest | None, list[str]]:
@@ -126,7 +148,7 @@ def _prepare(found: ExaminedStore, rebuild: Rebuild | None) -> tuple[LsmManifest
             rebuild(salvaged, new)
     runs = new.flush()
     sequence = found.manifest.sequence
-    if runs or found.damaged_logs or found.possible_losses:
+    if runs or found.damage or found.possible_losses:
         sstables = [*runs, *_write_memtable(found, flush_number, found.memtable), *sstables]
         sequence = found.sequence  # A higher one would hide that the WAL has lost its end.
         done.append(f"the {len(found.memtable)} rows of the log were written to a segment")

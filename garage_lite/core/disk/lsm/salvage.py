@@ -11,8 +11,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
-from garage_lite.core.disk.lsm.doctor import examine
+from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.wal_writer import numbered_path
 from garage_lite.core.errors import DataDirError
@@ -34,19 +33,15 @@ class Gap(NamedTuple):
 
 
 class _DamagedSSTable:
-    def __init__(
-        self, files: Files, directory: str, number: int, suffix_bytes: Mapping[int, int]
-    ) -> None:
+    def __init__(self, found: ExaminedStore, number: int) -> None:
         try:
-            content, _ = read_skipping_bad_pages(
-                files, numbered_path(directory, SSTABLE_PREFIX, number)
-            )
+            content = found.content_of(number)
         except OSError:
             content = b""  # `examine` has reported all its rows as lost.
         self._view = memoryview(content)
         self._last_keys: list[bytes] = []
         self._offsets = array("Q")
-        check = SSTableCheck(content, number, suffix_bytes)
+        check = SSTableCheck(content, number, found.suffix_bytes)
         for keys, _ in check.rows():
             self._last_keys.append(keys[-1])
             self._offsets.append(check.block_offset)
@@ -78,9 +73,7 @@ class ReadableRows:
         self.losses = [*found.manifest.damage, *found.damage, *found.possible_losses]
         """Descriptions of the losses that may affect any row."""
         self.notes = found.warnings
-        self._damaged = {
-            number: _DamagedSSTable(files, directory, number, suffix_bytes) for number in found.gaps
-        }
+        self._damaged = {number: _DamagedSSTable(found, number) for number in found.gaps}
 
     def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Iterate over the rows with start <= key < end, ascending, in batches."""

@@ -1,4 +1,4 @@
-"""Snapshots of the store: hard-linked SSTables, copied WAL files and a separate manifest.
+"""Snapshots of the store: hard-linked SSTables and parity, copied WAL files and its own manifest.
 
 SSTables are copied if they cannot be linked, because the target is on another file system or on one
 without hard links. WAL files are always copied, because recycling would overwrite a linked file.
@@ -11,26 +11,34 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.parity import PARITY_PREFIX, finish, write_file
 from garage_lite.core.disk.lsm.recovery import (
-    MANIFEST,
+    has_manifest,
     is_unfinished,
     remove_snapshot,
     write_manifest,
 )
-from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path
-from garage_lite.core.errors import DataDirError
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SEQUENCE_PREFIX, numbered_path
+from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.manifest import LsmManifest
+from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
+from garage_lite.core.lsm.wal import WalReader
 from garage_lite.core.ports import Files, OpenMode
 
 _COPY_BYTES: Final = MIB
 _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
+
+
+class DamagedLog(StorageFailed):
+    """The WAL on disk lacks a record that the open store has in memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,36 +49,37 @@ class WalPart:
 
 
 def take_snapshot(
-    files: Files, source: str, target: str, manifest: LsmManifest, log: Sequence[WalPart]
+    files: Files,
+    source: str,
+    target: str,
+    manifest: LsmManifest,
+    log: Sequence[WalPart],
+    sequence: int = 0,
 ) -> None:
     """Create a durable store in `target` from the files of `source` that `manifest` and `log` list.
 
-    Raises DataDirError if `target` already exists and is not empty. Raises OSError after removing
-    the partial snapshot.
+    Raises DataDirError if `target` already exists and is not empty. Raises DamagedLog if the WAL
+    lacks a record up to `sequence`. After that or an OSError, the partial snapshot is removed.
     """
     if files.exists(target) and files.names(target):
         raise DataDirError(f"{target} already exists")
     make_directory_durably(files, target)
     try:
         for entry in manifest.sstables:
-            _link(
-                files,
-                numbered_path(source, SSTABLE_PREFIX, entry.number),
-                numbered_path(target, SSTABLE_PREFIX, entry.number),
-            )
-        for part in log:
-            path = numbered_path(source, LOG_PREFIX, part.use)
-            _copy(files, path, numbered_path(target, LOG_PREFIX, part.use), part.length)
+            _add_sstable(files, source, target, entry)
+        _add_log(files, source, target, log, range(manifest.sequence + 1, sequence + 1))
+        if sequence:
+            files.open(numbered_path(target, SEQUENCE_PREFIX, sequence), OpenMode.CREATE).close()
         files.sync_directory(target)
         write_manifest(files, target, manifest)
-    except OSError:
+    except (OSError, DamagedLog):
         remove_snapshot(files, target)
         raise
 
 
-def prune_snapshots(files: Files, parent: str, keep: int, like: str) -> None:
+def prune_snapshots(files: Files, parent: str, keep: int, like: str, *, keep_oldest: bool) -> None:
     """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
-    order.
+    order, and with `keep_oldest` also the first `keep`.
 
     Unfinished snapshots are removed too. Everything else is left in place, since the directory may
     be shared. Raises OSError.
@@ -83,19 +92,45 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str) -> None:
         found = files.names(path)
         if is_unfinished(found):
             remove_snapshot(files, path)
-        elif MANIFEST in found and fnmatchcase(name, f"{like}/"):
+        elif has_manifest(found) and fnmatchcase(name, f"{like}/"):
             finished.append(path)
-    for path in finished[: max(0, len(finished) - keep)]:
+    for path in finished[keep if keep_oldest else 0 : max(0, len(finished) - keep)]:
         remove_snapshot(files, path)
 
 
-def _link(files: Files, source: str, target: str) -> None:
+def _add_log(files: Files, source: str, target: str, log: Sequence[WalPart], needed: range) -> None:
+    following = needed.start
+    for part in log:
+        path, copy = [numbered_path(each, LOG_PREFIX, part.use) for each in (source, target)]
+        if files.exists(path):
+            _copy(files, path, copy, part.length)
+            for record in WalReader(read_skipping_bad_pages(files, copy)[0], part.use):
+                following += record.sequence == following
+    if following < needed.stop:
+        raise DamagedLog(f"{source}: record {following} of the log was damaged")
+
+
+def _add_sstable(files: Files, source: str, target: str, entry: SSTableEntry) -> None:
+    path = numbered_path(target, SSTABLE_PREFIX, entry.number)
+    if not _link(files, numbered_path(source, SSTABLE_PREFIX, entry.number), path):
+        with closing(SSTableFile(files, source, entry.number, entry.size)) as sstable:
+            pieces = range(0, entry.size, _COPY_BYTES)
+            reader = sstable.repairing_reader() or sstable.source()
+            finish(write_file(files, path, (reader.read_at(at, _COPY_BYTES) for at in pieces)))
+    parity, path = [numbered_path(each, PARITY_PREFIX, entry.number) for each in (source, target)]
+    if files.exists(parity) and not _link(files, parity, path):
+        _copy(files, parity, path, None)
+
+
+def _link(files: Files, source: str, target: str) -> bool:
+    """Make a hard link. Return False if that is not possible between these directories."""
     try:
         files.link(source, target)
     except OSError as error:
         if error.errno not in _NO_LINKS:
             raise
-        _copy(files, source, target, None)
+        return False
+    return True
 
 
 def _copy(files: Files, source: str, target: str, length: int | None) -> None:

@@ -1,9 +1,9 @@
 """SSTable file I/O: looking up rows in open SSTables and writing new ones.
 
-A read is served from the block cache or by one short pread. A block that fails its checksum raises
-DamagedRow for every key that it may contain, because falling back to an older SSTable could return
-a stale value. An SSTable whose footer is unreadable raises DamagedRow for its whole key range,
-which the manifest records.
+A read is served from the block cache or by one short pread. A block that fails its checksum is read
+again through the parity file. If that fails too, it raises DamagedRow for every key that it may
+contain, because falling back to an older SSTable could return a stale value. An SSTable whose
+footer is lost raises DamagedRow for its whole key range, which the manifest records.
 """
 
 from __future__ import annotations
@@ -14,30 +14,43 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from zlib import crc32
 
 import zstandard
 
+from garage_lite.core.disk.lsm.parity import (
+    NOT_DAMAGE_ERRNOS,
+    PARITY_PREFIX,
+    ParityState,
+    RepairingReader,
+    check_parity,
+    read_header,
+    verify,
+    write_back,
+    write_parity,
+)
 from garage_lite.core.disk.lsm.wal_writer import numbered_path
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import KIB, MEMORY_ROW_CACHE, MIB
-from garage_lite.core.lsm.bloom import key_hash, probe
+from garage_lite.core.lsm.bloom import CheckedFilter, key_hash, probe
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import in_ranges, without_ranges
+from garage_lite.core.lsm.parity import Header
 from garage_lite.core.lsm.sstable import (
     BLOCK_HANDLE,
     INDEX_BLOCKS,
-    TRAILER_BYTES,
     Block,
     Footer,
+    Readable,
     SSTableBuilder,
+    bloom_pieces,
     decode_block,
-    decode_footer,
-    decode_trailer,
+    read_footer,
 )
 from garage_lite.core.ports import File, Files, OpenMode
 
@@ -47,7 +60,6 @@ SSTABLE_PREFIX: Final = "segment-"
 ABSENT: Final[Any] = object()
 """Sentinel for a key that has neither a row nor a deletion at this level."""
 
-_READ_BYTES: Final = 256 * KIB
 _WRITE_BYTES: Final = 256 * KIB
 _SYNC_BYTES: Final = 8 * MIB
 _ENTRY_OVERHEAD_BYTES: Final = 75
@@ -57,6 +69,8 @@ _CACHED_ROW_OVERHEAD_BYTES: Final = 150
 """Memory overhead of one cached row: two byte strings and a dict entry. A row with its own dict
 costs twice as much."""
 _MATCH_ALL_FILTER: Final = memoryview(array("Q", [(1 << 64) - 1]))
+
+T = TypeVar("T")
 
 
 class ReadContext:
@@ -76,45 +90,233 @@ class ReadContext:
         self.decompressor = zstandard.ZstdDecompressor()
 
 
+class Suspicion:
+    """Whether a read of one SSTable has met bad data. It is a separate object so that a filter can
+    refer to it without a reference cycle, which would keep a removed file open."""
+
+    def __init__(self) -> None:
+        self.is_raised = False
+        self.on_raised: Callable[[], None] = lambda: None
+
+    def __call__(self) -> None:
+        if not self.is_raised:
+            self.is_raised = True
+            self.on_raised()
+
+
 class SSTableFile:
     """An open SSTable file. It is closed when the last reference is dropped, so it stays readable
-    after removal."""
+    after removal. Reading never changes the file."""
 
-    def __init__(self, files: Files, directory: str, number: int) -> None:
+    def __init__(
+        self, files: Files, directory: str, number: int, size: int = 0, filter_room: int = 0
+    ) -> None:
+        """`size` is the size in the manifest, or 0 if that is unknown. A Bloom filter of up to
+        `filter_room` bytes is kept in memory, and a larger one is mapped."""
         self.number = number
         self.damage = ""
+        """A description of damage that parity cannot repair, or ""."""
         self.path = numbered_path(directory, SSTABLE_PREFIX, number)
+        self.parity_path = numbered_path(directory, PARITY_PREFIX, number)
+        self.has_parity = False
+        self.suspicion = Suspicion()
         self.footer: Footer | None = None
-        self.words = _MATCH_ALL_FILTER
+        self.words: memoryview | CheckedFilter = _MATCH_ALL_FILTER
+        self.word_count = 1
+        self.filter_bytes = 0
+        """The memory that the filter takes."""
+        self._files = files
+        self._size = size
+        self._footer_crc: int | None = None
         self._base = number << 40
         self._file: File | None = None
-        self._closer: weakref.finalize[..., Any] | None = None
-        try:
-            self._file = files.open(self.path, OpenMode.READ)
-            self._closer = weakref.finalize(self, _close, self._file, self.path)
-            self._read_footer(self._file)
-        except (DamagedRow, OSError) as error:
-            self._mark_damaged(f"its footer can't be read ({error})")
-        self.word_count = len(self.words)
+        self._repairing: RepairingReader | None = None
+        self._repair = ""
+        self._is_announced = False
+        self._closers: list[weakref.finalize[..., Any]] = []
+        self._load(filter_room)
 
-    def _read_footer(self, file: File) -> None:
-        size = file.size()
-        length, crc = decode_trailer(file.read_at(max(0, size - TRAILER_BYTES), TRAILER_BYTES))
-        start = max(0, size - TRAILER_BYTES - length)
-        footer = decode_footer(file.read_at(start, length), crc, self.number)
-        bloom = footer.bloom_offset, 8 * footer.bloom_words
-        if _crc(file, *bloom) == footer.bloom_crc:
-            self.words = file.map(*bloom).cast("Q")
-        else:
-            self._mark_damaged("its bloom filter is damaged")
+    def _load(self, filter_room: int) -> None:
+        try:
+            self._open()
+        except OSError as error:
+            if error.errno in NOT_DAMAGE_ERRNOS:
+                raise
+        try:
+            footer, self._footer_crc = self._read(lambda source: read_footer(source, self.number))
+            self._size = self._size or self.source().size()
+        except (DamagedRow, OSError) as error:
+            exists = self._file is not None or self._files.exists(self.path)
+            self._mark_damaged(f"its footer can't be read ({error})" if exists else "it is missing")
+            return
         self.footer = footer
+        self.has_parity = self._files.exists(self.parity_path) and bool(self._parity_header())
+        try:
+            self.words = self._read(lambda source: self._read_filter(source, filter_room))
+        except (DamagedRow, OSError):
+            self._mark_damaged("its bloom filter is damaged")
+            return
+        self.word_count = footer.bloom_words
+        if isinstance(self.words, memoryview):
+            self.filter_bytes = self.words.nbytes
+        elif not self.is_suspect:
+            self._map_filter()
+
+    def _open(self) -> None:
+        """Open the file. The previous one stays open, because another thread may be reading it."""
+        file = self._file = self._files.open(self.path, OpenMode.READ)
+        self._closers.append(weakref.finalize(self, _close, file, self.path))
+
+    def _read_filter(self, source: Readable, room: int) -> memoryview | CheckedFilter:
+        pieces = bloom_pieces(source, self.checked_footer)
+        if 8 * self.checked_footer.bloom_words <= room:
+            return memoryview(b"".join(pieces)).cast("Q")
+        return CheckedFilter(pieces, self.suspicion)
+
+    def _map_filter(self) -> None:
+        if isinstance(self.words, CheckedFilter) and self._file is not None:
+            self.words.use(self._file.map(self.checked_footer.bloom_offset, 8 * self.word_count))
 
     def close(self) -> None:
-        if self._closer is not None:
-            self._closer()
+        for closer in self._closers:
+            closer()
+
+    # --- damage and repair
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the file has returned bad data and has not been repaired on disk since."""
+        return self.suspicion.is_raised
+
+    @property
+    def needs_check(self) -> bool:
+        """Whether `repair` is known to have something to do."""
+        return not self.damage and (self.is_suspect or not self.has_parity)
+
+    def source(self) -> Readable:
+        """Return the file's bytes, repaired if any are known to be bad. Raises DamagedRow."""
+        source = self._repairing or self._file
+        if source is None:
+            raise DamagedRow
+        return source
+
+    def repairing_reader(self) -> RepairingReader | None:
+        """Return a new reader that repairs bad pages, or None if there is no usable parity file."""
+        header = self._parity_header()
+        if header is None:
+            return None
+        return RepairingReader(self._files, self._file, self.parity_path, header.size)
+
+    def _parity_header(self) -> Header | None:
+        """Return the parity file's header, unless it contradicts what is known of this SSTable."""
+        header = read_header(self._files, self.parity_path)
+        if header is None or header.number != self.number or self._size not in (0, header.size):
+            return None
+        return header if self._footer_crc in (None, header.footer_crc) else None
+
+    def _read(self, read: Callable[[Readable], T]) -> T:
+        """Call a function that reads and verifies, and if it fails, call it again with parity."""
+        try:
+            return read(self.source())
+        except (DamagedRow, OSError):
+            reader = self._repairing or self.repairing_reader()
+            if reader is None:
+                raise
+        self._use(reader)
+        return read(reader)
+
+    def _use(self, reader: RepairingReader) -> None:
+        self._repairing = reader
+        if isinstance(self.words, CheckedFilter):
+            self.words.use(None)  # Touching a mapped page on a bad sector would kill the process.
+        self.suspicion()
 
     def _mark_damaged(self, what: str) -> None:
-        self.damage = f"{self.path}: {what}"
+        self.damage = self.damage or f"{self.path}: {what}"
+
+    def check(self) -> Generator[None, None, ParityState | RepairingReader | None]:
+        """Verify the SSTable and its parity file as they are on disk, without changing them.
+
+        If the SSTable is intact, return the state of its parity file. If it is damaged, return a
+        reader that has delivered all of it correctly, or None if there is none. Raises OSError if
+        the result is unknown.
+        """
+        try:
+            self._files.uncache(self.path)
+            if self._files.exists(self.parity_path):
+                self._files.uncache(self.parity_path)
+            with closing(self._files.open(self.path, OpenMode.READ)) as file:
+                return (yield from check_parity(self._files, self.parity_path, file, self.number))
+        except DamagedRow:
+            pass
+        except OSError as error:
+            if error.errno in NOT_DAMAGE_ERRNOS:
+                raise
+        reader = self.repairing_reader()
+        if reader is None and self._file is not None and self._size:
+            # The name may be lost while the open file is intact.
+            reader = RepairingReader(self._files, self._file, "", self._size)
+        if reader is not None and (yield from verify(reader, self.number)):
+            return reader
+        return None
+
+    def repair(self, keep_free: int = 0) -> Generator[None, None, None]:
+        """Verify the SSTable and its parity file, and rewrite what is damaged or missing.
+
+        Missing parity is added only if `keep_free` bytes remain. `damage`, `needs_check` and
+        `take_repair` give the outcome. Raises OSError or DamagedRow, after which reads still return
+        the right bytes.
+        """
+        found = yield from self.check()
+        if found is None:
+            self._mark_damaged("it is damaged, and its parity can't repair it")
+            return
+        if isinstance(found, RepairingReader):
+            self._use(found)
+            self._announce()
+            if not (yield from write_back(self._files, self.path, found, self.number)):
+                return
+            found = yield from self.check()
+        if self.is_suspect:
+            self._announce()
+            self._open()
+            self._repairing = None
+            self.suspicion.is_raised = self._is_announced = False
+            self._map_filter()
+            for closer in self._closers[:-2]:
+                closer()
+            del self._closers[:-2]
+        if found is ParityState.DAMAGED and (self.has_parity or not self._is_announced):
+            self._repair = f"{self.parity_path} was damaged, and its segment is intact."
+            self._is_announced = True
+        self.has_parity = found is ParityState.GOOD
+        directory = self.path.rpartition("/")[0]
+        if found is ParityState.ABSENT and self._files.free_bytes(directory) < keep_free:
+            return
+        if not self.has_parity:
+            yield from self.add_parity()
+            self._files.sync_directory(directory)
+
+    def add_parity(self) -> Generator[None, None, None]:
+        """Write the parity file if there is space. Raises DamagedRow or OSError."""
+        self.has_parity = yield from write_parity(
+            self._files, self.parity_path, self.source(), self.number
+        )
+        self._is_announced = self._is_announced and not self.has_parity
+
+    def _announce(self) -> None:
+        if not self._is_announced:
+            self._is_announced = True
+            self._repair = f"{self.path} was damaged, and its content was reconstructed."
+
+    def take_repair(self) -> str:
+        """Return a description of the repair since the last call, or "" if there was none."""
+        if self.is_suspect and not self.damage:
+            self._announce()
+        line, self._repair = self._repair, ""
+        return line
+
+    # --- reading
 
     def _block(
         self, offset: int, length: int, cache: ByteCache[Block] | None, context: ReadContext
@@ -123,13 +325,12 @@ class SSTableFile:
             block = cache.get(self._base + offset)
             if block is not None:
                 return block
-        assert self._file is not None
         try:
-            data = self._file.read_at(offset, length)
-            block = decode_block(data, offset, context.decompressor)
-        except (DamagedRow, OSError) as error:
-            self._mark_damaged(f"the block at byte {offset} can't be read")
-            raise DamagedRow from error
+            block = decode_block(
+                self.source().read_at(offset, length), offset, context.decompressor
+            )
+        except (DamagedRow, OSError):
+            block = self._repaired_block(offset, length, context)
         if context.on_read is not None:
             context.on_read()
         if cache is not None:
@@ -140,6 +341,17 @@ class SSTableFile:
             size = len(strings) * 2 * _ENTRY_OVERHEAD_BYTES + sum(map(len, strings)) + values
             cache.put(self._base + offset, block, size + 300)
         return block
+
+    def _repaired_block(self, offset: int, length: int, context: ReadContext) -> Block:
+        reader = self._repairing or self.repairing_reader()
+        try:
+            if reader is None:
+                raise DamagedRow
+            self._use(reader)
+            return decode_block(reader.read_at(offset, length), offset, context.decompressor)
+        except DamagedRow:
+            self._mark_damaged(f"the block at byte {offset} can't be read")
+            raise
 
     def _index(self, which: int, context: ReadContext) -> Block:
         offset, length = BLOCK_HANDLE.unpack_from(
@@ -212,17 +424,6 @@ class SSTableFile:
                 high = len(suffixes) if end is None else _below(shared, suffixes, end)
                 if low < high:
                     yield [shared + suffix for suffix in suffixes[low:high]], values[low:high]
-
-
-def _crc(file: File, offset: int, length: int) -> int | None:
-    """Return the CRC-32 of a byte range of a file, or None if it cannot be read."""
-    crc = 0
-    try:
-        for start in range(offset, offset + length, _READ_BYTES):
-            crc = crc32(file.read_at(start, min(_READ_BYTES, offset + length - start)), crc)
-    except OSError:
-        return None
-    return crc
 
 
 def _close(file: File, path: str) -> None:

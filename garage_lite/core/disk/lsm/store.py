@@ -21,6 +21,7 @@ import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Protocol
 
 from garage_lite.core.disk.lsm.compactor import Compactor
@@ -29,7 +30,8 @@ from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.options import CompactionReport, MetadataOptions, MetadataStatus
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS, Recovered, recover
 from garage_lite.core.disk.lsm.reserve import Admission, Reserve
-from garage_lite.core.disk.lsm.snapshot import WalPart, prune_snapshots, take_snapshot
+from garage_lite.core.disk.lsm.scrubber import Listener, Scrubber
+from garage_lite.core.disk.lsm.snapshot import DamagedLog, WalPart, prune_snapshots, take_snapshot
 from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, min_bound
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
 from garage_lite.core.disk.lsm.wal_writer import WalWriter
@@ -48,6 +50,7 @@ from garage_lite.core.lsm.manifest import FORMAT, Range
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
 from garage_lite.core.lsm.merge import in_ranges, live_rows, merge
 from garage_lite.core.lsm.overlay import Overlay
+from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
 
@@ -111,6 +114,27 @@ __all__ = ["MetadataOptions", "MetadataStatus", "MetadataStore"]
 
 Row = tuple[bytes, bytes | None]
 _SNAPSHOT_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,99}")
+RECORD_SEQUENCE_SECONDS: Final = 0.25
+"""Delay after a write until its loss can be detected even if the process then crashes."""
+
+
+def _wal_writer(
+    files: Files, directory: str, options: MetadataOptions, numbers: Iterator[int], found: Recovered
+) -> WalWriter:
+    wal = WalWriter(
+        files,
+        directory,
+        file_bytes=options.log_file_bytes,
+        durable=options.fsync,
+        numbers=numbers,
+        next_sequence=found.sequence + 1,
+        recorded=found.recorded,
+    )
+    wal.closed.extend(found.closed)
+    wal.spares.extend(found.spares)
+    wal.damaged.update(found.damaged)
+    wal.quarantined.extend(found.quarantined)
+    return wal
 
 
 class MetadataStore:
@@ -127,7 +151,9 @@ class MetadataStore:
         self.observer: RowObserver | None = None
         self.listing_observer: RowObserver | None = None
         self.usage_observer: RowObserver | None = None
+        self.has_unaccepted_loss: Callable[[], bool] = lambda: False
         self._loop = asyncio.get_running_loop()
+        self._recording: asyncio.TimerHandle | None = None
         self._files = files
         self._directory = directory
         self._snapshots = options.snapshots_directory or f"{directory}/{SNAPSHOTS}"
@@ -149,24 +175,14 @@ class MetadataStore:
             ByteCache(options.block_cache_bytes), ByteCache(options.index_cache_bytes)
         )
         numbers = itertools.count(found.next_number)
-        self._wal = WalWriter(
-            files,
-            directory,
-            file_bytes=options.log_file_bytes,
-            durable=options.fsync,
-            numbers=numbers,
-            next_sequence=found.sequence + 1,
-        )
-        self._wal.closed.extend(found.closed)
-        self._wal.spares.extend(found.spares)
-        self._wal.damaged.update(found.damaged)
-        self._wal.quarantined.extend(found.quarantined)
+        self._wal = _wal_writer(files, directory, options, numbers, found)
         self._writer = ThreadPool(1, "metadata-log")
         self._pool = ThreadPool(1, "metadata-background")
         self._live_files = LiveFiles(
             files,
             directory,
             found.manifest,
+            found.written,
             found.opened,
             options.suffix_bytes,
             numbers,
@@ -187,8 +203,13 @@ class MetadataStore:
         self.admission = Admission(
             self._compactor, self._wal, self._memtables, self._live_files, options
         )
+        pause = self._compactor.pause
+        self._scrubber = Scrubber(self._live_files, self._pool, pause, found.repaired)
         replayed = sorted(key for key in found.memtable.rows if options.suffix_bytes.get(key[0]))
         self._memtables.remove_needless_deletions(replayed, self._is_in_sstables)
+        if found.written is not None and found.written.damage != found.manifest.damage:
+            self._memtables.freeze(self._sequence)  # the flush records the damage in the manifest
+            self._compactor.wake()
         self._freeze_if_due()
 
     @classmethod
@@ -439,8 +460,15 @@ class MetadataStore:
             self._start_writing()
         for waiting in batch:
             waiting.complete()
+        if self._recording is None:
+            self._recording = self._loop.call_later(RECORD_SEQUENCE_SECONDS, self._record_sequence)
         self._freeze_if_due()
         self._wake()
+
+    def _record_sequence(self) -> None:
+        self._recording = None
+        if not self._closed:
+            self._loop.run_in_executor(self._writer, self._wal.record_sequence)
 
     def _is_in_sstables(self, key: bytes) -> bool:
         """Return whether an SSTable has a row or a deletion with this key, or damage hides that."""
@@ -550,17 +578,28 @@ class MetadataStore:
         self._compactor.reclaimer.is_near_limit = is_near_limit
 
     async def forget_damage(self) -> None:
-        """Clear the recorded WAL damage and remove the quarantined WAL files.
+        """Clear the recorded WAL damage. The newest quarantined WAL files are still kept.
 
         Call this once the lost rows have been recovered or given up. Damaged SSTables are still
         reported for as long as they exist. Raises StorageFailed, DiskFull, Unavailable.
         """
         await self.flush()
         try:
-            await self._live_files.forget_damage(self._wal.remove_quarantined)
+            await self._live_files.forget_damage(self._wal.trim_quarantined)
         except OSError as error:
             self._stop_writing(f"the metadata can't be written: {error}")
             raise StorageFailed(self._failed) from error
+
+    async def scrub(self, *, paced: bool = True) -> None:
+        """Verify the store's files as they are on disk, and repair what redundancy allows.
+
+        `status` reports what was repaired and what remains damaged.
+        """
+        await self._scrubber.check_all(paced=paced)
+
+    async def report_repairs_to(self, listener: Listener) -> None:
+        """Pass `listener` a description of each repair, beginning with those since startup."""
+        await self._scrubber.report_to(listener)
 
     @property
     def format(self) -> int:
@@ -583,7 +622,8 @@ class MetadataStore:
         """Create the snapshot `name` of everything that is durable now, and return its directory.
 
         The directory is in `parent`, or else with the other snapshots, and can be opened as a
-        store. Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
+        store. The files are verified first, so that damage is known before older snapshots are
+        pruned. Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
         """
         path = f"{parent or self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
@@ -591,6 +631,21 @@ class MetadataStore:
                 f"a snapshot can't be named {name!r}: use only letters, digits, dots, underscores "
                 "and hyphens"
             )
+        await self.scrub(paced=False)
+        try:
+            await self._take_snapshot(path)
+        except DamagedLog as damage:
+            # The records are still in memory, so a flush replaces them. A log that was found
+            # damaged at startup has been reported as a loss.
+            is_known = bool(self._wal.damaged or self.recorded_damage)
+            await self._loop.run_in_executor(self._writer, self._wal.abandon_file)
+            await self.flush()
+            if not is_known:
+                await self._scrubber.report(f"{damage.message}, and was written again from memory.")
+            await self._take_snapshot(path)
+        return path
+
+    async def _take_snapshot(self, path: str) -> None:
         if not self._failed:
             await self.commit([], reserve=Reserve.DELETION)
         async with self._live_files.lock:
@@ -599,24 +654,26 @@ class MetadataStore:
             log = [WalPart(done, None) for done in closed]
             if use and use not in closed:
                 log.append(WalPart(use, length))
-            manifest = self._live_files.manifest
+            contents = self._live_files.manifest, log, self._sequence
             try:
                 await self._loop.run_in_executor(
-                    self._pool, take_snapshot, self._files, self._directory, path, manifest, log
+                    self._pool, take_snapshot, self._files, self._directory, path, *contents
                 )
             except OSError as error:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise DiskFull from error
                 raise StorageFailed(f"the snapshot could not be made: {error}") from error
-        return path
 
     async def prune_snapshots(self, keep: int, like: str = "*") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
-        order. Raises OSError."""
+        order. Raises OSError.
+
+        After damage or a loss, the first `keep` stay too, because they may hold what is missing.
+        """
+        keep_oldest = bool(self._live_files.damage()) or self.has_unaccepted_loss()
+        prune = partial(prune_snapshots, self._files, self._snapshots, keep, like)
         async with self._live_files.lock:
-            await self._loop.run_in_executor(
-                self._pool, prune_snapshots, self._files, self._snapshots, keep, like
-            )
+            await self._loop.run_in_executor(self._pool, partial(prune, keep_oldest=keep_oldest))
 
     @property
     def position(self) -> tuple[bytes, int]:
@@ -631,18 +688,20 @@ class MetadataStore:
     @property
     def sstable_damage(self) -> tuple[str, ...]:
         """The part of `status().damage` that describes rows whose reads fail."""
-        return self._live_files.damage()[len(self.recorded_damage) :]
+        return self._live_files.sstable_damage()
 
     def stored_bytes(self) -> int:
-        """Return the size of the SSTables and of the rows that have yet to be flushed."""
+        """Return the size of the SSTables, their parity, and the rows that are not flushed yet."""
         frozen = self._memtables.frozen
         unflushed = self._memtables.active.bytes + (frozen.table.bytes if frozen else 0)
-        return unflushed + sum([s.size for s in self._live_files.manifest.sstables])
+        return unflushed + self._live_files.stored_bytes
 
     def status(self) -> MetadataStatus:
         if self.admission.is_short:
             self.admission.accepts_data()  # There may be room again.
         sstables = self._live_files.manifest.sstables
+        opened = self._live_files.opened
+        protected = [s for s in sstables if opened[s.number].has_parity]
         return MetadataStatus(
             store_id=self._live_files.manifest.store_id,
             sequence=self._sequence,
@@ -661,6 +720,10 @@ class MetadataStore:
             quarantined=tuple(self._wal.quarantined),
             failed=self._failed,
             compaction_error=self._compactor.error,
+            repaired=tuple(self._scrubber.repaired),
+            repairs=self._scrubber.repairs,
+            parity_bytes=sum([parity_bytes(s.size) for s in protected]),
+            sstables_without_parity=len(sstables) - len(protected),
         )
 
     async def is_alive(self) -> None:
@@ -676,7 +739,10 @@ class MetadataStore:
             future: asyncio.Future[None] = self._loop.create_future()
             self._waiters.append(future)
             await future
+        if self._recording is not None:
+            self._recording.cancel()
         await self._compactor.stop()
+        await self._scrubber.stop()
         try:
             await self._loop.run_in_executor(self._writer, self._wal.close)
         except OSError as error:  # every acknowledged write is already durable

@@ -9,11 +9,17 @@ A file gets a new number, called its use, each time it is put into service:
     log-<use>            in service; the file with the highest use is being written
     spare-<number>       zero-filled or recycled, at full size, ready for its next use
     log-<use>.damaged    partly unreadable; quarantined for inspection
+
+A log that has lost its end looks like one that was never longer. The name of an empty file,
+`sequence-<N>`, therefore states that record N was durable. It is renamed after the first write to
+each file, shortly after other writes, and on closing. A rename needs no space, and needs no sync
+because an older name is still true.
 """
 
 from __future__ import annotations
 
 import errno
+import logging
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -23,11 +29,14 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.lsm.wal import HEADER_BYTES, PAGE_BYTES, header, padding
 from garage_lite.core.ports import Buffer, File, Files, OpenMode
 
+_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+
 LOG_PREFIX: Final = "log-"
 SPARE_PREFIX: Final = "spare-"
+SEQUENCE_PREFIX: Final = "sequence-"
 DAMAGED_SUFFIX: Final = ".damaged"
 QUARANTINED_MAX: Final = 4
-"""Maximum number of damaged WAL files to keep, so that they cannot fill a failing disk."""
+"""Number of damaged WAL files that are still kept once their damage has been dealt with."""
 SPARES_WANTED: Final = 2
 """One spare for the next file rotation, and one reserved for deletions on a full disk."""
 SPARES_MAX: Final = 3
@@ -56,6 +65,16 @@ def numbered_path(directory: str, prefix: str, number: int) -> str:
     return f"{directory}/{prefix}{number:016x}"
 
 
+def numbers_in(names: Sequence[str], prefix: str) -> list[int]:
+    """Return the numbers of the names that are `prefix` plus a number."""
+    return [number for name in names if (number := parse_file_number(name, prefix)) is not None]
+
+
+def recorded_sequence(names: Sequence[str]) -> int:
+    """Return the newest record that a directory with these names is known to have held, or 0."""
+    return max(numbers_in(names, SEQUENCE_PREFIX), default=0)
+
+
 class WalWriter:
     """The WAL writer: appends batches of records and rotates to a new file when one is full."""
 
@@ -68,6 +87,7 @@ class WalWriter:
         durable: bool,
         numbers: Iterator[int],
         next_sequence: int,
+        recorded: int,
     ) -> None:
         self._files = files
         self._directory = directory
@@ -88,6 +108,7 @@ class WalWriter:
         self._size = 0
         self._is_truncated = False
         self._last = next_sequence - 1
+        self._recorded = recorded
 
     # --- called on the writer thread
 
@@ -109,8 +130,11 @@ class WalWriter:
             if count == 0:
                 self._end_file()
                 continue
+            is_first = self._offset == 0
             if self._write_if_room(entries[start : start + count]):
                 start += count
+                if is_first:
+                    self.record_sequence()
             elif not self._truncate_unwritten():
                 return start
         return start
@@ -132,7 +156,33 @@ class WalWriter:
 
     def close(self) -> None:
         if self._file is not None:
+            if not self._durable:
+                self._file.sync()
             self._end_file()
+            self.record_sequence()
+            self._files.sync_directory(self._directory)
+
+    def abandon_file(self) -> None:
+        """Continue in a new file, and have the current one quarantined after the next flush."""
+        if self._file is not None:
+            self.damaged.add(self._use)
+            self._end_file()
+
+    def record_sequence(self) -> None:
+        """Put the newest record's number in the name of the sequence file."""
+        if self._last <= self._recorded:
+            return
+        old = numbered_path(self._directory, SEQUENCE_PREFIX, self._recorded)
+        new = numbered_path(self._directory, SEQUENCE_PREFIX, self._last)
+        try:
+            try:
+                self._files.rename(old, new)
+            except FileNotFoundError:
+                self._files.open(new, OpenMode.CREATE).close()
+        except OSError as error:  # The records are durable without it.
+            _log.warning("%s can't be created: %s", new, error)
+        else:
+            self._recorded = self._last
 
     def _count_fitting(self, entries: Sequence[Entry], start: int) -> int:
         room = min(self._size - self._offset, BATCH_BYTES_MAX + PAGE_BYTES)
@@ -265,7 +315,9 @@ class WalWriter:
         while self.closed and self.closed[0][1] <= sequence:
             use, _ = self.closed[0]
             path = numbered_path(self._directory, LOG_PREFIX, use)
-            if use in self.damaged:
+            if not self._files.exists(path):
+                self.damaged.discard(use)
+            elif use in self.damaged:
                 self._quarantine(use, path)
             elif len(self.spares) < SPARES_MAX and self._files.file_size(path) == self.file_bytes:
                 self._files.rename(path, numbered_path(self._directory, SPARE_PREFIX, use))
@@ -274,16 +326,15 @@ class WalWriter:
                 self._files.remove(path)
             self.closed.popleft()
 
-    def remove_quarantined(self) -> None:
-        while self.quarantined:
-            self._files.remove(f"{self._directory}/{self.quarantined[0]}")
-            self.quarantined.popleft()
+    def trim_quarantined(self) -> None:
+        """Remove all but the newest damaged files, so that they cannot fill a failing disk."""
+        while len(self.quarantined) > QUARANTINED_MAX:
+            path = f"{self._directory}/{self.quarantined.popleft()}"
+            if self._files.exists(path):
+                self._files.remove(path)
 
     def _quarantine(self, use: int, path: str) -> None:
         kept = path + DAMAGED_SUFFIX
         self._files.rename(path, kept)
         self.quarantined.append(kept.rpartition("/")[2])
         self.damaged.discard(use)
-        while len(self.quarantined) > QUARANTINED_MAX:
-            self._files.remove(f"{self._directory}/{self.quarantined[0]}")
-            self.quarantined.popleft()

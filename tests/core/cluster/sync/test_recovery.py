@@ -297,6 +297,7 @@ def test_a_node_whose_metadata_rots_gets_its_rows_from_its_peers() -> None:
             rotten = [path for path in files.paths() if "/segment-" in path]
             assert rotten
             for path in rotten:
+                files.remove(path.replace("/segment-", "/parity-"))
                 files.rot(path, files.file_size(path) // 10)
             await w.start(2)
             with pytest.raises(DamagedRow):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from garage_lite.core.disk.lsm.parity import PARITY_PREFIX
+from garage_lite.core.disk.lsm.recovery import MANIFEST_COPY
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.ports import Files
 from tests.sim.harness.loop import SimClock, SimEntropy
@@ -32,6 +34,14 @@ async def open_store(
     files: Files, options: MetadataOptions = SMALL, directory: str = DIRECTORY
 ) -> MetadataStore:
     return await MetadataStore.open(files, directory, SimClock(), SimEntropy(), options)
+
+
+def remove_redundancy(files: Files, directory: str = DIRECTORY) -> None:
+    """Remove the parity files and the manifest's copy, so that damage cannot be repaired."""
+    for name in files.names(directory):
+        if name.startswith(PARITY_PREFIX) or name == MANIFEST_COPY:
+            files.remove(f"{directory}/{name}")
+    files.sync_directory(directory)
 
 
 def everything(store: MetadataStore, *, latest: bool = False) -> Model:
@@ -84,4 +94,5 @@ __all__ = [
     "drop",
     "everything",
     "open_store",
+    "remove_redundancy",
 ]

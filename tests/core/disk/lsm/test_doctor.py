@@ -16,8 +16,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
-from garage_lite.core.disk.lsm.recovery import MANIFEST
-from garage_lite.core.disk.lsm.repair import QUARANTINE_DIRECTORY, repair
+from garage_lite.core.disk.lsm.recovery import MANIFEST, QUARANTINE_DIRECTORY
+from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.lsm.doctor import LostRange, block_at
@@ -31,6 +31,7 @@ from tests.core.disk.lsm.metadata_world import (
     Model,
     everything,
     open_store,
+    remove_redundancy,
 )
 from tests.core.disk.lsm.test_crash import Step, histories, random_key, random_rows, workload
 from tests.core.disk.lsm.test_faults import LOG, SEGMENT
@@ -79,7 +80,10 @@ def test_a_power_cut_at_any_moment_leaves_nothing_to_repair(seed: int) -> None:
 
 
 def a_store(seed: int = 1, records: int = 90) -> SimFiles:
-    """Return the files of a closed store that has several runs and some rows in its WAL."""
+    """Return the files of a closed store that has several runs and some rows in its WAL.
+
+    It has no redundancy, like one of an older release. test_parity.py covers the other case.
+    """
 
     async def write() -> None:
         chance = random.Random(seed)
@@ -93,6 +97,7 @@ def a_store(seed: int = 1, records: int = 90) -> SimFiles:
 
     files = SimFiles()
     run(write(), seed)
+    remove_redundancy(files)
     return files.crash(random.Random(0), 1.0)
 
 
@@ -147,7 +152,7 @@ def check_repair(files: SimFiles) -> tuple[list[str], Findings]:
 
 
 STORE = a_store()
-FILES = [path for path in STORE.paths() if "spare" not in path]
+FILES = [path for path in STORE.paths() if "spare" not in path and "sequence" not in path]
 
 
 @given(st.sampled_from(FILES), st.integers(0, 1 << 20), st.integers(0, 7), st.integers(0, 2))
@@ -333,7 +338,7 @@ def test_a_truncated_newest_log_is_damage(size: int) -> None:
 
 def test_a_missing_log_gets_a_warning() -> None:
     files = a_store()
-    for path in [path for path in files.paths() if "/log-" in path]:
+    for path in [path for path in files.paths() if "/log-" in path or "/sequence-" in path]:
         files.remove(path)
     found, _ = look(files)
     assert found.warnings == [f"{DIRECTORY}: it has no log file"]
@@ -351,6 +356,7 @@ def test_the_rows_behind_the_last_block_of_a_truncated_sstable_are_unknown() -> 
 
     files = SimFiles()
     run(write())
+    remove_redundancy(files)
     found, _ = look(files)
     found.close()
     entry = max(found.manifest.sstables, key=lambda each: each.rows)

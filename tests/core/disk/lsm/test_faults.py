@@ -27,6 +27,7 @@ from tests.core.disk.lsm.metadata_world import (
     apply,
     everything,
     open_store,
+    remove_redundancy,
 )
 from tests.sim.harness.files import PAGE_BYTES, SimFiles
 from tests.sim.harness.loop import run
@@ -170,6 +171,7 @@ def test_a_rotten_bit_in_a_segment_is_never_answered_with_something_else() -> No
             await store.commit(rows)
         await store.flush()
         await store.close()
+        remove_redundancy(files)
         path = chance.choice([path for path in files.paths() if SEGMENT in path])
         byte = chance.randrange(files.file_size(path))
         files.rot(path, byte, chance.randrange(8))
@@ -250,7 +252,7 @@ def rotten_log(files: SimFiles, use: int, *, of: bytes) -> bytes:
     return bytes(files.disk.file(path).content)
 
 
-def test_a_damaged_log_file_is_set_aside_until_its_damage_is_forgotten() -> None:
+def test_damaged_log_files_are_kept() -> None:
     async def scenario() -> None:
         files = SimFiles()
         big = replace(SMALL, memtable_bytes=1 << 20, log_files_max=50)
@@ -262,9 +264,7 @@ def test_a_damaged_log_file_is_set_aside_until_its_damage_is_forgotten() -> None
             await store.close()
             rotten.append(rotten_log(files, -1, of=b"\x20\x00%02d01" % turn))
             store = await open_store(files, big)
-            assert len(store.status().quarantined) == min(turn, QUARANTINED_MAX), (
-                "not before a flush"
-            )
+            assert len(store.status().quarantined) == turn, "not before a flush"
             await store.commit([(b"\x20\x00new", b"1")])
             await store.flush()
             await store.commit([(b"\x20\x00new", b"2")])
@@ -275,11 +275,12 @@ def test_a_damaged_log_file_is_set_aside_until_its_damage_is_forgotten() -> None
         kept = [
             bytes(files.disk.file(f"{DIRECTORY}/{name}").content) for name in status.quarantined
         ]
-        assert kept == rotten[-QUARANTINED_MAX:], "the newest, as they were"
+        assert kept == rotten, "all of them, as they were"
         before = everything(store)
         await store.forget_damage()
-        assert (store.status().damage, store.status().quarantined) == ((), ())
-        assert not [path for path in files.paths() if path.endswith(DAMAGED_SUFFIX)]
+        assert not store.status().damage
+        left = [files.disk.file(p).content for p in files.paths() if p.endswith(DAMAGED_SUFFIX)]
+        assert left == rotten[-QUARANTINED_MAX:], "the newest stay"
         await store.close()
         store = await open_store(files, big)
         assert (store.status().damage, everything(store)) == ((), before)
@@ -314,11 +315,13 @@ def test_a_rotten_or_newer_or_missing_manifest_is_refused_in_plain_words() -> No
         store = await open_store(files)
         await store.commit([(b"\x20\x00a", b"1")])
         await store.close()
+        remove_redundancy(files)
         files.rot(f"{DIRECTORY}/manifest", 50)
+        files.rot(f"{DIRECTORY}/manifest", 52)
         with pytest.raises(StorageFailed, match="manifest"):
             await open_store(files)
         files.remove(f"{DIRECTORY}/manifest")
-        with pytest.raises(DataDirError, match="restore a snapshot"):
+        with pytest.raises(StorageFailed, match="manifest .* is missing"):
             await open_store(files)
 
     run(scenario())
@@ -358,6 +361,7 @@ def test_a_segment_is_read_around_a_bad_sector() -> None:
         await store.commit([(key, b"1") for key in keys])
         await store.flush()
         await store.close()
+        remove_redundancy(files)
         (path,) = [path for path in files.paths() if SEGMENT in path]
         readable = []
         for byte in range(0, files.file_size(path), PAGE_BYTES):
@@ -386,6 +390,7 @@ def test_a_missing_segment_makes_its_rows_unknown() -> None:
         await store.commit([(b"\x20\x00a", b"1"), (b"\x20\x00c", b"1")])
         await store.flush()
         await store.close()
+        remove_redundancy(files)
         files.remove([path for path in files.paths() if SEGMENT in path][0])
         store = await open_store(files)
         assert store.status().damage

@@ -12,7 +12,14 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.errors import DamagedRow, DiskFull, Unavailable
 from garage_lite.core.limits import KIB
 from garage_lite.core.lsm.dead_rows import DeadEstimate, Urgency, choose_rewrites
-from tests.core.disk.lsm.metadata_world import DIRECTORY, Model, apply, everything, open_store
+from tests.core.disk.lsm.metadata_world import (
+    DIRECTORY,
+    Model,
+    apply,
+    everything,
+    open_store,
+    remove_redundancy,
+)
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
@@ -232,6 +239,7 @@ def test_deletions_stay_while_the_rows_below_them_are_unreadable() -> None:
         files = SimFiles()
         store, model = await filled(files)
         await store.close()
+        remove_redundancy(files)
         files.rot(min(path for path in files.paths() if "segment-" in path), 100)
         store = await open_store(files, OPTIONS)
         await delete(store, model, KEYS)

@@ -66,6 +66,7 @@ async def test_metadata_that_can_not_be_read_are_noticed(lone: Lone, tmp_path: P
     await lone.bucket()
     await lone.context.metadata.flush()
     (segment,) = (tmp_path / "meta").rglob("segment-*")
+    segment.with_name(segment.name.replace("segment", "parity")).unlink()
     with segment.open("r+b") as file:
         file.write(bytes(40))
     with pytest.raises(StorageFailed):
