@@ -97,7 +97,7 @@ class Workers:
         self.runner.add(self.drain)
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
         self._add_table_workers(blocks, sync, state, node, boot, losses.is_any_in_doubt)
-        self._add_space_workers(blocks, sync, state)
+        self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
         self.losses = LossWorker(
             losses,
             LostBlocks(self.resync, losses.record, state),
@@ -136,13 +136,18 @@ class Workers:
         self.runner.add(early, paused_while=self._recovering.may_have_stale_rows)
 
     def _add_space_workers(
-        self, blocks: BlockCoordinator, sync: AntiEntropy, state: NodeState
+        self,
+        blocks: BlockCoordinator,
+        sync: AntiEntropy,
+        state: NodeState,
+        in_doubt: Callable[[], bool],
     ) -> None:
         store = self.store
         self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
         self.runner.add(UsageWorker(store.files, store.clock))
         self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
         if isinstance(store.files, PackedBlocks):
+            store.files.compaction.is_in_doubt = in_doubt
             self.runner.add(PackWorker(store, store.files))
             if store.files.has_single_files or not store.files.writes_packs:
                 self.runner.add(ConversionWorker(store, store.files, self.variables))

@@ -158,6 +158,8 @@ class PackWorker:
     def progress(self) -> WorkerProgress:
         blocks = self._blocks
         lines = [f"{blocks.compaction.moved_bytes // MIB} MiB moved by compaction"]
+        if blocks.compaction.is_in_doubt():
+            lines.append("compaction is paused while metadata may be lost")
         if blocks.rescan.waiting:
             lines.append(f"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")
         if blocks.rescan.unreadable:

@@ -222,6 +222,7 @@ def test_nothing_is_dropped_while_the_metadata_is_in_doubt():
         compaction, before = node.store.files.compaction, packs(node)
         compaction.is_in_doubt = lambda: True
         await assert_idle(node, worker)
+        assert "compaction is paused while metadata may be lost" in worker.progress().freeform
         compaction.is_in_doubt = lambda: False
         await settle(worker)
         assert not before.keys() & packs(node).keys()
