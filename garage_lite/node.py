@@ -51,6 +51,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters
@@ -184,6 +185,7 @@ async def running_node(
             upgrading_format(metadata, block_files.enable_packs, platform.update_final)
         )
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
+        await _report_repairs(metadata, losses, clock)
         tracker = LossTracker(losses, metadata, state, layout, recovering, clock)
         _connect_losses(tracker, block_files.space, layout, peers)
         gossip = LayoutGossip(layout, cluster)
@@ -474,6 +476,13 @@ async def _open_store(
     state = NodeState(replica, platform.clock)
     await marks.check(PackIndex(replica, platform.clock), state, was_snapshot=was_snapshot)
     return metadata, replica, state, marks
+
+
+async def _report_repairs(metadata: MetadataStore, losses: LossRecord, clock: Clock) -> None:
+    metadata.has_unaccepted_loss = lambda: losses.unaccepted is not None
+    await metadata.report_repairs_to(
+        lambda line: losses.record(Loss(LossKind.REPAIRED, clock.now_us() // 1000, (line,)))
+    )
 
 
 def _connect_losses(

@@ -79,7 +79,7 @@ class Workers:
             blocks.costs.estimate,
             partial(use_of, store, layout),
         )
-        self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub)
+        self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub, sync.store)
         self._presence: PresenceCheck | None = None
         store.files.on_corrupt = self._on_corrupt_block
 

@@ -308,6 +308,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     for name, info, value in (
         ("log_records", "Records made durable in the metadata log", commits.records),
         ("compacted_bytes", "Bytes written to segments", status.compacted_bytes),
+        ("metadata_repairs", "Damaged metadata files that were repaired", status.repairs),
     ):
         page.number(f"garage_lite_{name}", info, value)
     page.counter(
@@ -329,6 +330,8 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     for name, info, value in (
         ("segments", "Live segments of the metadata store", status.sstables),
         ("segment_bytes", "Total size of the live segments", status.sstable_bytes),
+        ("parity_bytes", "Total size of the live segments' parity", status.parity_bytes),
+        ("segments_without_parity", "Live segments without parity", status.sstables_without_parity),
         ("memtable_bytes", "Memory used by the memtables", status.memtable_bytes),
         ("log_bytes", "Size of the metadata log's files", status.log_bytes),
         ("merging_rows", "Rows being compacted", status.merging_rows),

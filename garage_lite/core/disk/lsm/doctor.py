@@ -373,9 +373,9 @@ def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
         before = name
     recorded = recorded_sequence(names)
     if recorded > found.sequence and (found.sequence or not found.possible_losses):
-        line = missing_end(found.sequence, recorded)
-        findings.damage("log", found.directory, line)
-        found.damage.append(f"{found.directory}: {line}")
+        path, line = missing_end(found.directory, uses, found.sequence, recorded)
+        findings.damage("log", path, line)
+        found.damage.append(f"{path}: {line}")
         found.damaged_logs += filter(None, [before])
     found.sequence = max(found.sequence, recorded)
     found.damaged_logs = list(dict.fromkeys(found.damaged_logs))

@@ -119,7 +119,7 @@ def repair_manifest(files: Files, directory: str, manifest: LsmManifest) -> str:
             files.uncache(path)
         first, second = [_read_if_possible(files, path) for path in paths]
         if first != content or second not in (None, content):
-            line = f"{paths[first == content]} was damaged, and its content was restored."
+            line = f"{paths[first == content]}: restored from redundancy"
         if first != content or second != content:
             write_manifest(files, directory, manifest)
     except OSError as error:
@@ -255,9 +255,7 @@ def _read_manifest(files: Files, directory: str, new_id: bytes) -> Recovered:
     manifest = loaded.manifest
     found = Recovered(manifest, manifest.sequence, manifest.next_number, written=manifest)
     if loaded.damaged:
-        found.repaired.append(
-            f"{directory}/{loaded.damaged} was damaged, and its content was restored."
-        )
+        found.repaired.append(f"{directory}/{loaded.damaged}: restored from redundancy")
     if MANIFEST in names and loaded.damaged != MANIFEST:
         if not loaded.is_in_both:
             files.sync_directory(directory)  # The copy must not outlive a manifest that is older.
@@ -333,7 +331,7 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
         found.closed.append((use, last or found.sequence))
     found.recorded = recorded_sequence(names)
     if found.recorded > found.sequence:
-        damage.append(f"{directory}: {missing_end(found.sequence, found.recorded)}")
+        damage.append(": ".join(missing_end(directory, uses, found.sequence, found.recorded)))
         found.damaged.update(uses[-1:])
         found.sequence = found.recorded  # so that no number is used twice
     found.manifest = replace(found.manifest, damage=tuple(dict.fromkeys(damage)))
@@ -359,9 +357,11 @@ def _trim_if_stuck(files: Files, directory: str, found: Recovered, log_file_byte
                 file.close()
 
 
-def missing_end(found: int, recorded: int) -> str:
-    """Describe a WAL that ends with record `found` although it once reached `recorded`."""
-    return f"records {found + 1} to {recorded} are missing from the end of the log"
+def missing_end(directory: str, uses: Sequence[int], found: int, recorded: int) -> tuple[str, str]:
+    """Return the path and the description for a WAL that ends with record `found`, although it
+    once reached `recorded`."""
+    path = numbered_path(directory, LOG_PREFIX, uses[-1]) if uses else f"{directory}/{LOG_PREFIX}*"
+    return path, f"records {found + 1} to {recorded} are missing from the end of the log"
 
 
 def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:

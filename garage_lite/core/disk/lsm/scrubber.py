@@ -183,4 +183,4 @@ class Scrubber:
 
 
 def _log_repair(line: str) -> None:
-    _log.warning("The disk returned bad data, and may be failing. Nothing was lost. %s", line)
+    _log.warning("The disk returned bad data, and may be failing. Nothing was lost (%s).", line)

@@ -287,7 +287,7 @@ class SSTableFile:
                 closer()
             del self._closers[:-2]
         if found is ParityState.DAMAGED and (self.has_parity or not self._is_announced):
-            self._repair = f"{self.parity_path} was damaged, and its segment is intact."
+            self._repair = f"{self.parity_path}: damaged, but its segment is intact"
             self._is_announced = True
         self.has_parity = found is ParityState.GOOD
         directory = self.path.rpartition("/")[0]
@@ -307,7 +307,7 @@ class SSTableFile:
     def _announce(self) -> None:
         if not self._is_announced:
             self._is_announced = True
-            self._repair = f"{self.path} was damaged, and its content was reconstructed."
+            self._repair = f"{self.path}: restored from redundancy"
 
     def take_repair(self) -> str:
         """Return a description of the repair since the last call, or "" if there was none."""

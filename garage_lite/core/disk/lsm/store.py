@@ -641,7 +641,7 @@ class MetadataStore:
             await self._loop.run_in_executor(self._writer, self._wal.abandon_file)
             await self.flush()
             if not is_known:
-                await self._scrubber.report(f"{damage.message}, and was written again from memory.")
+                await self._scrubber.report(f"{damage.message}, and was written again from memory")
             await self._take_snapshot(path)
         return path
 

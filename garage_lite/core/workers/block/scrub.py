@@ -1,5 +1,7 @@
 """Slowly reads and verifies every block, about once a month, and detects orphaned ones.
 
+Each run begins with the metadata store, which verifies and repairs its own files.
+
 The schedule, the position and the operator commands are defined in `core/block/scrub.py`. The block
 store handles a corrupt file by quarantining it and queueing the block for resync.
 
@@ -31,6 +33,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import BlockDirectory, SmallState
 from garage_lite.core.disk.block.files import FileCheckResult
+from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
@@ -63,12 +66,15 @@ class ScrubWorker:
         variables: LiveVariables,
         entropy: Entropy,
         enabled: bool = True,
+        metadata: MetadataStore | None = None,
     ) -> None:
         self._store = store
         self._rows = state
         self._variables = variables
         self._entropy = entropy
         self._enabled = enabled
+        self._metadata = metadata
+        self._is_metadata_due = True
         self._pace = Tranquilizer()
         self._wake = asyncio.Event()
         self._batch: list[BlockCopy] = []
@@ -106,6 +112,7 @@ class ScrubWorker:
             self._batch = []
             self._last_probed = self._packs = None
             self._unreadable = 0
+            self._is_metadata_due = True
         await self._save(state)
         self._wake.set()
 
@@ -122,6 +129,10 @@ class ScrubWorker:
             await self._save(due)
         if due.phase is not ScrubPhase.RUNNING or self._store.files.is_indexing:
             return IDLE
+        if self._is_metadata_due and self._metadata is not None:
+            self._is_metadata_due = False
+            await _scrub_metadata(self._metadata)
+            return BUSY
         if self._last_probed is not None:
             return await self._probe_next_blocks()
         if not self._batch:
@@ -230,6 +241,7 @@ class ScrubWorker:
         if self.state is not state:
             return BUSY  # a command changed the state in the meantime
         self._last_probed = self._packs = None
+        self._is_metadata_due = True
         await self._save(state.completed(*self._now_random()))
         log.info(
             "scrub ended: %d corrupted blocks found so far, %d could not be read",
@@ -285,6 +297,14 @@ class ScrubWorker:
 
     def _now_random(self) -> tuple[int, bytes]:
         return self._store.clock.now_us(), self._entropy.token(RANDOM_BYTES)
+
+
+async def _scrub_metadata(metadata: MetadataStore) -> None:
+    await metadata.scrub()
+    try:
+        await metadata.flush()  # The WAL has no parity, and a quiet node keeps rows there for long.
+    except NodeError as error:
+        log.warning("scrub: the newest metadata could not be given parity: %s", error.message)
 
 
 def _format_time(at_us: int) -> str:
