@@ -13,10 +13,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import CallerError, NoSuchUpload, ObjectLocked, Unavailable
+from garage_lite.core.errors import CallerError, NoSuchUpload, NotFound, ObjectLocked, Unavailable
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import writer_of
+from garage_lite.core.model.vault import vault_locks
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
 from garage_lite.core.store.objects.delete import DeleteKey
@@ -125,7 +127,7 @@ class PurgeJob(BucketJob):
         chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
         for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
             if refusal is not None:
-                self._add_failure(entry.key, refusal.message)
+                self._add_failure(entry.key, refusal)
             else:
                 (self.markers if entry.is_marker else self.versions).add(entry.key, entry.size)
         for entry in recent:
@@ -136,21 +138,28 @@ class PurgeJob(BucketJob):
         self._marker, self._page = page.next, None
         return BUSY
 
-    async def _remove(
-        self, bucket: Bucket, entries: Sequence[VersionEntry]
-    ) -> list[CallerError | None]:
+    async def _remove(self, bucket: Bucket, entries: Sequence[VersionEntry]) -> list[str | None]:
         """Return for each version why it stays, or None."""
         if self.is_preview or not entries:
-            return [self._refusal(entry) for entry in entries]
+            each = [(bucket, entry) for entry in entries]
+            return [refusal async for refusal in map_bounded(self._refusal, each)]
         wanted = [DeleteKey(entry.key, entry.version_id, bypass=True) for entry in entries]
         results = await self._services.objects.delete_many(bucket, wanted)
-        return [result if isinstance(result, CallerError) else None for result in results]
+        return [result.message if isinstance(result, CallerError) else None for result in results]
 
-    def _refusal(self, entry: VersionEntry) -> ObjectLocked | None:
+    async def _refusal(self, bucket: Bucket, entry: VersionEntry) -> str | None:
+        objects, lock = self._services.objects, lock_of(entry.attributes)
+        modes = {each.mode for each in vault_locks(bucket)}
+        if LockMode.COMPLIANCE in modes and not entry.is_marker:
+            with suppress(NotFound):  # removed concurrently
+                version = await objects.head(bucket.id, entry.key, entry.version_id)
+                lock = await objects.effective_lock(
+                    bucket, entry.key, version, is_current=entry.is_latest
+                )
         try:
-            check_removal(lock_of(entry.attributes), self.started_ms, bypass=True)
+            check_removal(lock, self.started_ms, bypass=True)
         except ObjectLocked as error:
-            return error
+            return error.message
         return None
 
     def _count_writer(self, writer: str | None, key: bytes, size: int) -> None:

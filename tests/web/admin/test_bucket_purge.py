@@ -49,6 +49,7 @@ async def bucket(lone):
 
 
 def counts(job):
+    assert job["error"] is None
     return job["versions"]["objects"], job["deleteMarkers"]["objects"], job["failed"]
 
 
@@ -168,3 +169,14 @@ async def test_a_restore_on_a_full_disk_points_to_the_purge(bucket, monkeypatch)
     job = await bucket.restore(then)
     assert job["state"] == "failed" and "bucket purge-writes" in job["error"]
     assert "freed shortly" not in job["error"]
+
+
+@pytest.mark.parametrize(("mode", "removed"), [("GOVERNANCE", 1), ("COMPLIANCE", 0)])
+async def test_the_preview_knows_the_lock_that_a_vault_derives(lone, mode, removed):
+    vault = await lone.do("CreateVault", {"globalAlias": "vault", "days": 1, "mode": mode})
+    bucket = Attacked(lone, vault["bucket"]["id"])
+    then = bucket.moment()
+    await bucket.write("k", b"junk")
+    bucket.moment(2 * 86_400_000)  # The version's own retention ends.
+    preview, job = await bucket.preview(then), await bucket.purge(then, accessKeyId="k")
+    assert counts(preview) == counts(job) == (removed, 0, 1 - removed)
