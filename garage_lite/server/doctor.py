@@ -24,6 +24,7 @@ from garage_lite.core.block.markers import (
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
+from garage_lite.core.disk.high_water import older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.lsm.repair import NewRows, repair
@@ -40,6 +41,7 @@ from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.store.keyring.doctor import lost_records
 from garage_lite.core.store.keyring.key_file import load_cluster_keys
 from garage_lite.core.store.keyring.records import stored_records
 from garage_lite.core.table.doctor import (
@@ -124,7 +126,7 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     refuse_unfinished_restore(offline_node.files, offline_node.metadata_dir)
     _check_modes(offline_node, result.findings)
     with closing(_examine_metadata(offline_node, result.findings)) as found:
-        result.warnings = found.warnings
+        result.warnings = [*found.warnings, *_older_metadata(offline_node, found)]
         check = partial(_check_contents, offline_node, result, found.lost_ranges())
         if with_repair:
             done = repair(found, check)
@@ -142,6 +144,16 @@ def _examine_metadata(offline_node: OfflineNode, findings: Findings) -> Examined
     return examine(
         offline_node.files, directory, SUFFIX_BYTES, offline_node.entropy.token(16), findings
     )
+
+
+def _older_metadata(offline_node: OfflineNode, found: ExaminedStore) -> list[str]:
+    """Return why the node has run with newer metadata, if it has and no damage explains that."""
+    if found.losses or found.manifest.damage:
+        return []
+    paths = [each.path for each in offline_node.data_dirs if not each.read_only]
+    position = (found.manifest.store_id, found.sequence)
+    reason = older_metadata(offline_node.files, offline_node.metadata_dir, paths, position)
+    return [reason] if reason else []
 
 
 def _check_key(
@@ -230,6 +242,10 @@ def _check_contents(
     if history is not None:
         result.has_other_copies = min(history.current.copies, history.current.data_copies) > 1
     _check_cluster_keys(offline_node, found, findings, result.has_other_copies)
+    if (found.losses or found.manifest.damage) and not has_peers:
+        for key_id, row in lost_records(found).items():
+            findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
+            add([row])
 
     def place_of_block(block: BlockHash) -> BlockPresence:
         if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):

@@ -39,6 +39,7 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.server.main import startup_error_message
 from garage_lite.web.admin.health.events import list_problems
+from garage_lite.web.admin.health.losses import accept_losses
 from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
@@ -247,6 +248,9 @@ class Site(Cluster):
             if "import_cluster_key" in advice:
                 secrets = decode_key_file(self.stored.read(KEY_FILE), "").keys.secrets()
                 await machine.run(lambda node, s=secrets: node.storage.keyring.restore(s))
+
+    async def accept_losses(self) -> None:
+        await self.first.run(lambda _: accept_losses(self.first.admin, AdminFields(None)))
 
     async def finish_upload(self) -> tuple[Name, bytes] | None:
         """Complete the unfinished upload. Return the new object, or None if that is refused."""

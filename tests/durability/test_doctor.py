@@ -7,6 +7,7 @@ repair what it can, and the node must then serve the remaining data.
 from __future__ import annotations
 
 import json
+import os
 import random
 import stat
 import subprocess
@@ -162,6 +163,18 @@ def test_a_node_that_does_not_start_names_the_doctor(node: NodeProcess) -> None:
     node.kill()
     assert doctor(node, "--repair")[0] == 1
     assert served(node, key) == {}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_repair_by_root_leaves_the_files_to_their_owner(node: NodeProcess) -> None:
+    begun(node)
+    node.kill()
+    meta = node.directory / "meta"
+    flipped(meta / "metalog" / "manifest", 50)
+    for path in (meta, *meta.rglob("*")):
+        os.chown(path, 1234, 1234)
+    assert "a new manifest was written" in doctor(node, "--repair")[1]
+    assert {path.stat().st_uid for path in meta.rglob("*")} == {1234}
 
 
 def test_a_disk_that_takes_no_writes_any_more_is_looked_at(tmp_path: Path) -> None:

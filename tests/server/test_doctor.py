@@ -15,6 +15,7 @@ from garage_lite.core.health.losses import unaccepted
 from garage_lite.core.lsm.doctor import FoundBlock, block_at
 from garage_lite.core.model.rowkeys import Table, block_of, object_name_of
 from garage_lite.node import Node
+from garage_lite.server.doctor import DoctorResult
 from tests.durability.damage_world import (
     META,
     METALOG,
@@ -96,7 +97,7 @@ def test_lost_objects_are_recorded_with_their_range_and_keep_their_blocks() -> N
         )
         first, last = (name.partition("/")[2].encode() for name in bounds.groups())
         assert first <= object_name_of(block.keys[0]) and object_name_of(block.keys[-1]) <= last
-        assert await lasting(site) < set(site.stored.objects)
+        assert await lasting(site) < set(site.stored.objects) and await machine.troubles()
         await machine.stop()
         again = machine.doctor(repair=True)
         assert again.facts["blockFiles"] >= blocks and again.open_losses
@@ -132,7 +133,7 @@ async def repair_like_release_ee5fa55e(site: Site) -> None:
     site.first.host.write(f"{METALOG}/damaged/segment-0000000000000001.damaged", b"?")
 
 
-@pytest.mark.parametrize("with_doctor", [True])
+@pytest.mark.parametrize("with_doctor", [False, True])
 def test_what_an_older_doctor_has_left_is_healed(with_doctor: bool) -> None:
     async def test(site: Site) -> None:
         await repair_like_release_ee5fa55e(site)
@@ -144,6 +145,17 @@ def test_what_an_older_doctor_has_left_is_healed(with_doctor: bool) -> None:
         assert not await site.first.troubles()
 
     simulate(test)
+
+
+def test_references_of_objects_on_other_nodes_are_restored() -> None:
+    async def test(site: Site) -> None:
+        await site.start_others()
+        await repair_like_release_ee5fa55e(site)
+        await site.first.start()
+        await site.pass_time()
+        assert await site.readable() == set(site.stored.objects)
+
+    simulate(test, size=2, copies=1)
 
 
 def metadata_files(files: SimFiles) -> dict[str, bytes]:
@@ -186,6 +198,18 @@ def test_a_repair_can_be_interrupted_anywhere() -> None:
     simulate(test)
 
 
+def is_reported(key: str, result: DoctorResult) -> bool:
+    """Return whether a key is named, or may lie in a range that is given."""
+    for line in result.lost:
+        if found := re.fullmatch(
+            r"objects(?: from (.+?)/(.+?))?(?: up to (.+?)/(.+?))? may.*", line
+        ):
+            one, first, other, last = found.groups()
+            if one != other or not one or first <= key <= last:
+                return True
+    return any(name.partition("/")[2] == key for name in result.unreadable)
+
+
 def test_every_block_of_every_sstable_can_be_lost() -> None:
     for path, block in data_blocks(stored_on(1).disks[0]):
 
@@ -203,6 +227,9 @@ def test_every_block_of_every_sstable_can_be_lost() -> None:
             await site.follow_troubles()
             readable = await site.readable()
             assert result.open_losses or readable == set(site.stored.objects), where
+            for name in set(site.stored.objects) - readable:
+                assert is_reported(name.key.decode(), result), (where, name)
+            assert machine.running.storage.keyring.records(), where
             await site.pass_time()
             assert await site.readable() >= readable, where
             if not result.has_lost_data:

@@ -9,20 +9,24 @@ import datetime
 import json
 import os
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Final
 
 from garage_lite import __version__
+from garage_lite.backup.host import Host
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.disk.losses import LOSSES_NAME
 from garage_lite.core.disk.pack.doctor import HEADER_CHECK
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.findings import Severity
 from garage_lite.core.text.plurals import format_count
+from garage_lite.node import METALOG
 from garage_lite.server.doctor import (
     CLUSTER_KEY_CHECK,
     LAYOUT_CHECK,
@@ -55,7 +59,14 @@ def doctor(context: Context) -> int:
             raise CommandFailed(
                 f"{offline_node.metadata_dir} does not exist: no node has run on it"
             )
-        with locked(offline_node.metadata_dir, to_write=context.values["repair"]):
+        directory = offline_node.metadata_dir
+        with (
+            # The node could not open the files that a repair by root has created.
+            Host().keeping_owner(directory, (".", METALOG, LOSSES_NAME, "lock"))
+            if context.values["repair"]
+            else nullcontext(),
+            locked(directory, to_write=context.values["repair"]),
+        ):
             result = examine_node(offline_node, context.values["repair"])
         line.clear()
         if report is not None:

@@ -17,7 +17,7 @@ _ORIGINALS: Final = {
     Table.PART: "parts of multipart uploads",
     Table.BUCKET_STATE: "versioning states",
     Table.K2V_ITEM: "K2V items",
-    Table.NODE: "the layout and this node's settings",
+    Table.NODE: "the layout, the backup schedule and other node settings",
     Table.NOTIFICATION: "event notifications",
 }
 """The tables other than OBJECT whose lost rows can be neither rebuilt nor found to be missing."""
