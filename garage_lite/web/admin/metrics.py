@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
+from garage_lite.core.disk.lsm.options import MetadataStatus
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ids import NodeId
@@ -308,7 +309,6 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     for name, info, value in (
         ("log_records", "Records made durable in the metadata log", commits.records),
         ("compacted_bytes", "Bytes written to segments", status.compacted_bytes),
-        ("metadata_repairs", "Damaged metadata files that were repaired", status.repairs),
     ):
         page.number(f"garage_lite_{name}", info, value)
     page.counter(
@@ -330,8 +330,6 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     for name, info, value in (
         ("segments", "Live segments of the metadata store", status.sstables),
         ("segment_bytes", "Total size of the live segments", status.sstable_bytes),
-        ("parity_bytes", "Total size of the live segments' parity", status.parity_bytes),
-        ("segments_without_parity", "Live segments without parity", status.sstables_without_parity),
         ("memtable_bytes", "Memory used by the memtables", status.memtable_bytes),
         ("log_bytes", "Size of the metadata log's files", status.log_bytes),
         ("merging_rows", "Rows being compacted", status.merging_rows),
@@ -343,6 +341,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         ("memory_bytes", "Anonymous memory of this process", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)
+    _parity(page, status)
     _losses(page, context)
     backups = BackupRecord() if context.backups is None else context.backups.record
     page.gauge(
@@ -371,6 +370,14 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
     page.counter(name, info, sources.dropped_spans)
     name, info = "garage_lite_event_loop_lag", "Event loop lag"
     page.histogram(name, info, sources.loop_lag)
+
+
+def _parity(page: Exposition, status: MetadataStatus) -> None:
+    info = "Damaged metadata files that were repaired"
+    page.number("garage_lite_metadata_repairs", info, status.repairs)
+    page.gauge("garage_lite_parity_bytes", "Size of the live segments' parity", status.parity_bytes)
+    info = "Live segments without parity"
+    page.gauge("garage_lite_segments_without_parity", info, status.sstables_without_parity)
 
 
 def _losses(page: Exposition, context: AdminContext) -> None:

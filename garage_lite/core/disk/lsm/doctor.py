@@ -291,7 +291,7 @@ def _examine(found: ExaminedStore, names: list[str], findings: Findings) -> None
 def _report_repairable(
     found: ExaminedStore, sstable: SSTableFile, path: str, findings: Findings
 ) -> None:
-    findings.damage(REDUNDANCY_CHECK, path, "it is damaged, and repairable without loss")
+    findings.damage(REDUNDANCY_CHECK, path, "damage that is repairable without loss")
     found.repairable.append(sstable)
 
 
@@ -313,8 +313,8 @@ def _load_manifest(found: ExaminedStore, names: list[str], findings: Findings) -
         found.rewrite = loaded.damaged == MANIFEST
         found.is_manifest_copy_damaged = loaded.damaged == MANIFEST_COPY
         if loaded.damaged:
-            state = "damaged" if loaded.damaged in names else "missing"
-            text = f"it is {state}, and repairable without loss"
+            state = "damage" if loaded.damaged in names else "a missing file"
+            text = f"{state} that is repairable without loss"
             findings.damage(REDUNDANCY_CHECK, f"{directory}/{loaded.damaged}", text)
     elif MANIFEST in names or any(
         parse_file_number(name, SSTABLE_PREFIX) or parse_file_number(name, LOG_PREFIX)

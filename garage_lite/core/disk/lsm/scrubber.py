@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Executor
@@ -46,7 +45,6 @@ class Scrubber:
         self._pool = pool
         self._pause = pause
         self._loop = asyncio.get_running_loop()
-        self._loop_thread = threading.get_ident()
         self._checking = asyncio.Lock()
         self._work = asyncio.Event()
         self._retry: asyncio.TimerHandle | None = None
@@ -77,10 +75,12 @@ class Scrubber:
 
     def wake(self) -> None:
         """Look for SSTables that need attention. Any thread may call this."""
-        if threading.get_ident() == self._loop_thread:
-            self._work.set()
-        elif not self._stopping:
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:  # This is the background thread.
             self._loop.call_soon_threadsafe(self._work.set)
+        else:
+            self._work.set()
 
     async def stop(self) -> None:
         self._stopping = True

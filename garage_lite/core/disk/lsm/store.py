@@ -205,7 +205,11 @@ class MetadataStore:
         )
         pause = self._compactor.pause
         self._scrubber = Scrubber(self._live_files, self._pool, pause, found.repaired)
-        replayed = sorted(key for key in found.memtable.rows if options.suffix_bytes.get(key[0]))
+        self._after_replay(found)
+
+    def _after_replay(self, found: Recovered) -> None:
+        suffix_bytes = self._options.suffix_bytes
+        replayed = sorted(key for key in found.memtable.rows if suffix_bytes.get(key[0]))
         self._memtables.remove_needless_deletions(replayed, self._is_in_sstables)
         if found.written is not None and found.written.damage != found.manifest.damage:
             self._memtables.freeze(self._sequence)  # the flush records the damage in the manifest
