@@ -3,7 +3,7 @@
 In every crash state, the store must open and contain every acknowledged record. Any further records
 must be complete and in order, with no gaps. The store must then accept writes and open again. The
 workload flushes, compacts, recycles WAL files, drops ranges, rewrites SSTables without their dead
-rows, takes snapshots and restores one.
+rows, takes snapshots and restores one. A crash must never look like a failing disk.
 """
 
 from __future__ import annotations
@@ -103,9 +103,12 @@ async def check_crash(crash: Crash, states: list[Model]) -> None:
     found = everything(store)
     status = store.status()
     assert not status.damage, (crash.kind, status.damage)
+    assert not status.repaired, (crash.kind, status.repaired)
     assert found in states[least:], f"{crash.kind}: not a state at or after record {least}"
     assert status.sequence >= least, crash.kind
     if crash.point % 7 == 0:
+        await store.scrub(paced=False)
+        assert not store.status().repaired, (crash.kind, store.status().repaired)
         await store.commit([(b"\x20\x00after", b"1")])
         await store.close()
         again = await open_store(crash.files.crash(random.Random(crash.point), 0.0))

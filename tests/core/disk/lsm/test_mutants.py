@@ -46,6 +46,16 @@ def mutate_manifest(monkeypatch: pytest.MonkeyPatch) -> None:
     sync_nothing_of("manifest", monkeypatch)
 
 
+def mutate_parity(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A parity file is renamed into place before its content is durable."""
+    sync_nothing_of("parity-", monkeypatch)
+
+
+def mutate_manifest_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So is the manifest's copy."""
+    sync_nothing_of("manifest.copy", monkeypatch)
+
+
 def mutate_directories(monkeypatch: pytest.MonkeyPatch) -> None:
     """Directory entries are never synced."""
     monkeypatch.setattr(SimFiles, "sync_directory", lambda self, path: None)
@@ -86,6 +96,8 @@ def mutate_drops(monkeypatch: pytest.MonkeyPatch) -> None:
         mutate_journal,
         mutate_segments,
         mutate_manifest,
+        mutate_parity,
+        mutate_manifest_copy,
         mutate_directories,
         mutate_recycling,
         mutate_use,
