@@ -40,6 +40,10 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged[0]",
         # Runs in-process
         "tests/durability/test_load.py",
+        # One case of each kind of loss
+        "tests/sim/cases/test_losses.py::test_a_damaged_log_is_a_loss_on_a_single_node",
+        "tests/sim/cases/test_losses.py::test_older_metadata_is_a_loss",
+        "tests/sim/cases/test_losses.py::test_holes_are_missing_blocks",
     ),
     # The long tier. Its parts run in this order, so that short files come last.
     "mutants": ("tests/sim/mutants", "tests/core/disk/pack/test_mutants.py"),
@@ -47,6 +51,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
         "tests/sim/cases/test_healing.py",
+        "tests/sim/cases/test_losses.py",
         "tests/sim/cases/test_space.py::test_deleted_inline_objects_make_room[3]",
         "tests/sim/cases/test_dead_nodes.py",
         "tests/sim/cases/test_versioning_change.py::test_also_where_the_writer_and_its_replica_missed_the_change",

@@ -99,6 +99,8 @@ class LossRecord:
     def __init__(self, files: Files, metadata_dir: str, stored: _Stored) -> None:
         self.open = stored.losses
         self.is_saved = not stored.stale
+        self.is_new = not (stored.generation or stored.losses)
+        """Whether there was no file at startup."""
         self._files = files
         self._directory = metadata_dir
         self._saving = asyncio.Lock()

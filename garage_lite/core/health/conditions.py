@@ -38,8 +38,8 @@ class ConditionKind(Enum):
     DISK_FAILED = "disk_failed"
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
-    METADATA_RECOVERED = "metadata_recovered"
-    """The peers have restored all metadata that the node had lost."""
+    DATA_RECOVERED = "data_recovered"
+    """The peers have restored the metadata or the blocks that the node had lost."""
     METADATA_OLDER = "metadata_older"
     WAL_DAMAGED = "wal_damaged"
     ROWS_LOST = "rows_lost"
@@ -72,7 +72,7 @@ class ConditionKind(Enum):
 MOMENTARY: Final = frozenset(
     {
         ConditionKind.BLOCKS_DAMAGED,
-        ConditionKind.METADATA_RECOVERED,
+        ConditionKind.DATA_RECOVERED,
         ConditionKind.NOTIFICATIONS_DROPPED,
     }
 )
@@ -309,9 +309,9 @@ def _local_conditions(
         for condition in lacking(observed, name, open_keys):
             yield replace(condition, detail=condition.detail | freeing)
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
+        skew: dict[str, Any] = {**name, "seconds": round(observed.skew_seconds)}
         holds = {REFUSES_WRITES: True} if observed.clock_holds_writes else {}
-        detail = {**name, "seconds": round(observed.skew_seconds), **holds}
-        yield HealthCondition(ConditionKind.CLOCK_WRONG, me, detail)
+        yield HealthCondition(ConditionKind.CLOCK_WRONG, me, skew | holds)
     if observed.backup_error is not None:
         detail = {**name, "reason": observed.backup_error}
         yield HealthCondition(ConditionKind.BACKUP_FAILED, me, detail)
@@ -363,7 +363,7 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         yield condition
     if observed.recovery is not None:
         detail = {"name": name, "at": observed.recovery[0], "reason": observed.recovery[1]}
-        yield HealthCondition(ConditionKind.METADATA_RECOVERED, me, detail)
+        yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
 
 
 def _notification_conditions(

@@ -70,6 +70,17 @@ def still_open(events: Iterable[HealthEvent]) -> dict[str, HealthEvent]:
     return {key: event for key, event in last.items() if event.turn is Transition.BEGUN}
 
 
+def newest_first(events: Iterable[HealthEvent]) -> list[HealthEvent]:
+    """Sort events for display, without the starts that were recorded again with more details."""
+    shown = []
+    later: dict[str, Transition] = {}
+    for event in sorted(events, key=lambda event: event.at_ms, reverse=True):
+        if not (event.turn is Transition.BEGUN and later.get(event.about.key) is Transition.BEGUN):
+            shown.append(event)
+        later[event.about.key] = event.turn
+    return shown
+
+
 def new_events(
     now: Sequence[HealthCondition], events: Sequence[HealthEvent], now_ms: int, seen: Observations
 ) -> list[HealthEvent]:
@@ -84,7 +95,13 @@ def new_events(
         if condition.kind in MOMENTARY:
             if _should_report(condition, events, now_ms):
                 found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
-        elif condition.key not in opened and condition.kind not in seen.reported_by_peers:
+        elif condition.key in opened:
+            # The names of lost objects may be found after the loss has been reported.
+            begun = opened[condition.key]
+            if condition.detail.get("objects") and not begun.about.detail.get("objects"):
+                at_ms = max(now_ms, begun.at_ms + 1)
+                found.append(HealthEvent(at_ms, Transition.BEGUN, _for_log(condition)))
+        elif condition.kind not in seen.reported_by_peers:
             found.append(HealthEvent(now_ms, Transition.BEGUN, _for_log(condition)))
     for key, event in opened.items():
         about_others = event.about.kind in REPORTER_KINDS

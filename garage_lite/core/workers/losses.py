@@ -11,7 +11,6 @@ from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker, reportable
-from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull, NodeError
 from garage_lite.core.health.losses import METADATA_KINDS, OBJECTS_MAX, Loss, LossKind
 from garage_lite.core.text.plurals import format_count
@@ -25,7 +24,8 @@ from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProg
 
 log = logging.getLogger(__name__)
 
-POLL_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 5.0
+BUSY_POLL_SECONDS: Final = 1.0
 STEP_US: Final = 5_000
 STEP_ITEMS: Final = 256
 TRANQUILITY: Final = 2
@@ -77,7 +77,11 @@ class LossWorker:
 
     async def _update(self) -> None:
         await self.tracker.update()
+        if self.tracker.is_in_doubt:
+            self.tracker.is_short_of_space = await self._store.files.space.is_short()
         await self._lost_blocks.update(is_checking=self._is_checking())
+        if not self._is_checking() and (count := await self._lost_blocks.restored_count()):
+            self.tracker.note_recovery(f"missing blocks: {count}")
 
     async def work(self) -> StepResult:
         clock = self._store.clock
@@ -108,7 +112,7 @@ class LossWorker:
                 tracker.due.discard(FollowUp.RESTORE_REFERENCES)
         if FollowUp.CHECK_BLOCKS in tracker.due:
             self._follow_presence_check()
-        if FollowUp.RELEASE_BLOCKS in tracker.due and not self._is_indexing():
+        if FollowUp.RELEASE_BLOCKS in tracker.due and not self._store.files.is_indexing:
             if not tracker.is_in_doubt:
                 async for _ in self._release_blocks():
                     yield
@@ -119,10 +123,6 @@ class LossWorker:
             await tracker.forget_settled_damage()
         except DiskFull:
             log.debug("the accepted damage is cleared once the disk has room")
-
-    def _is_indexing(self) -> bool:
-        files = self._store.files
-        return isinstance(files, PackedBlocks) and bool(files.rescan.waiting)
 
     def _follow_presence_check(self) -> None:
         if self._checked_round != self.tracker.round:
@@ -149,6 +149,7 @@ class LossWorker:
         kind = next((loss.kind for loss in record.open if loss.kind in METADATA_KINDS), None)
         if kind is not None and names:
             await record.record(Loss(kind, 0, (), tuple(names), count))
+            self.tracker.changed.set()
 
     async def _count_blocks(self) -> AsyncIterator[None]:
         count = size = 0
@@ -175,7 +176,8 @@ class LossWorker:
             log.info("%s without a reference will be deleted.", format_count(count, "block"))
 
     async def wait(self) -> None:
-        await asyncio.sleep(POLL_SECONDS)
+        is_busy = self.tracker.due or self.tracker.record.open or self._is_checking()
+        await asyncio.sleep(BUSY_POLL_SECONDS if is_busy else POLL_SECONDS)
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(queue_length=len(self.tracker.due))

@@ -11,7 +11,7 @@ from blake3 import blake3
 
 from garage_lite.core.block.markers import MARKER_NAME, POSITION_NAME
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
-from garage_lite.core.disk.losses import record_loss
+from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.limits import KIB, MIB
@@ -148,6 +148,10 @@ def test_older_metadata_is_a_loss(
         await sim.start()
         assert kinds(sim) == {OLDER}
         await restart(sim)
+        assert kinds(sim) == {OLDER}
+        await sim.stop()
+        sim.files.remove(f"{META}/{LOSSES_NAME}")
+        await sim.start()
         assert kinds(sim) == {OLDER}
         await accept(sim)
         await restart(sim)
@@ -389,14 +393,14 @@ def test_a_damaged_log_is_a_loss_on_a_single_node(caplog: pytest.LogCaptureFixtu
         await asyncio.sleep(60)
         await restart(sim)
         assert kinds(sim) == {LossKind.DAMAGED_WAL}
-        assert any(name.endswith(".damaged") for name in sim.files.names(METALOG))
         paused = [one.name for one in running(sim).background.runner.status() if is_paused(one)]
-        assert len(paused) == 4 and "Tombstone worker" in paused
+        assert {"Tombstone worker", "Lost upload worker", "object lifecycle worker"} < {*paused}
         await accept(sim)
         await asyncio.sleep(5)
         assert not any(map(is_paused, running(sim).background.runner.status()))
         await restart(sim)
         assert not (kinds(sim) or running(sim).metadata.status().damage)
+        assert any(name.endswith(".damaged") for name in sim.files.names(METALOG))
 
     def is_paused(status: Any) -> bool:
         return any("paused while" in line for line in status.progress.freeform)
@@ -484,6 +488,8 @@ def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
             await start(each)
         await asyncio.sleep(300)
         assert named(sim) == ({5} if copies_lost == 3 else set())
+        recovery = running(sim).background.losses.tracker.last_recovery
+        assert (recovery and recovery[1]) == (None if copies_lost == 3 else "missing blocks: 1")
 
     simulate(test, nodes=3, copies=3)
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
 from typing import Final
@@ -25,7 +26,7 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX
-from garage_lite.core.errors import NodeError
+from garage_lite.core.errors import DamagedRow, NodeError
 from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind, without
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Clock
@@ -35,8 +36,10 @@ log = logging.getLogger(__name__)
 LOSS_FACT: Final = "lostRows"
 """The mesh fact with which a node tells its peers that rows are lost."""
 _ROW: Final = "losses"
-"""[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil]"""
+"""[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
+kinds of the final losses of rows]. The kinds stand in for the record if its file is deleted."""
 _TAG: Final = 1
+_NOTHING: Final = encode(_TAG, [[], [], None, []])
 _SETTLED_MAX: Final = 256
 
 
@@ -62,6 +65,8 @@ class LossTracker:
     ) -> None:
         self.record = record
         self.peer_has_lost_rows: Callable[[], bool] = lambda: False
+        self.is_short_of_space = False
+        """Updated only while the metadata is in doubt."""
         self.changed = asyncio.Event()
         """Set when there is something new to report. The health monitor clears it."""
         self.kept: tuple[int, int] | None = None
@@ -70,8 +75,12 @@ class LossTracker:
         """Incremented by each new loss of rows. Follow-ups of an earlier round do not count."""
         self._store, self._state, self._layout = store, state, layout
         self._recovering, self._clock = recovering, clock
-        self._saved = state.get(_ROW) or encode(_TAG, [[], [], None])
-        due, settled, recovery = decode(self._saved, _TAG)[:3]
+        self._saved = _NOTHING
+        with suppress(DamagedRow):  # the damage is a loss, which requests every follow-up
+            self._saved = state.get(_ROW) or _NOTHING
+        self._is_first_run = self._saved is _NOTHING
+        due, settled, recovery, kinds = decode(self._saved, _TAG)[:4]
+        self._forgotten = [each for each in LossKind if record.is_new and each.value in kinds]
         self.due = {each for each in FollowUp if each.value in due}
         self.last_recovery: tuple[int, str] | None = recovery and tuple(recovery)
         """When the peers last restored what this node had lost, and why they had to."""
@@ -87,7 +96,7 @@ class LossTracker:
         """Whether this node lacks rows that no peer restores, and the owner has yet to act."""
         if self._layout.history.current.copies == 1:
             return self.record.has_metadata_loss or bool(self._store.sstable_damage)
-        return any(loss.is_final and loss.kind in METADATA_KINDS for loss in self.record.open)
+        return bool(self._final())
 
     @property
     def is_undecided(self) -> bool:
@@ -115,12 +124,20 @@ class LossTracker:
         """
         if not self.is_in_doubt:
             return True
-        losses = [loss for loss in self.record.open if loss.kind in METADATA_KINDS]
-        if FollowUp.RESTORE_REFERENCES in self.due or not all(loss.is_final for loss in losses):
+        if not self._has_references():
             return False
         found = entry_of(block)
-        began_us = 1000 * max((loss.at_ms for loss in losses), default=0)
+        began_us = 1000 * max((loss.at_ms for loss in self._final()), default=0)
         return found is not None and found.unreferenced_since_us > began_us
+
+    def holds_packs(self) -> bool:
+        """Return whether no pack may be compacted. A node that needs the space goes on, because
+        compaction keeps every indexed block."""
+        return self.is_in_doubt and not (self.is_short_of_space and self._has_references())
+
+    def _has_references(self) -> bool:
+        """Return whether every readable object has its references, although rows are lost."""
+        return FollowUp.RESTORE_REFERENCES not in self.due and not self.is_undecided
 
     # --- noticing
 
@@ -130,8 +147,11 @@ class LossTracker:
         `older` says why the metadata is out of date. `was_repaired` means that a doctor has
         repaired it at some time. That of release ee5fa55e did not restore references.
         """
-        if was_repaired and self._state.get(_ROW) is None:
+        if was_repaired and self._is_first_run:
             self.due |= {FollowUp.RESTORE_REFERENCES, FollowUp.CHECK_BLOCKS}
+        for kind in self._forgotten:
+            detail = "it was reported before, and has not been accepted"
+            await self.record.record(Loss(kind, self._now_ms(), (detail,), is_final=True))
         is_new = await self._record_damage()
         if older is not None:
             is_new |= await self._add(LossKind.OLDER_METADATA, older)
@@ -173,6 +193,9 @@ class LossTracker:
     def _pending(self) -> list[Loss]:
         """Return the losses that the peers may still restore."""
         return [one for one in self.record.open if one.kind in METADATA_KINDS and not one.is_final]
+
+    def _final(self) -> list[Loss]:
+        return [loss for loss in self.record.open if loss.kind in METADATA_KINDS and loss.is_final]
 
     async def _make_final(self) -> None:
         pending = self._pending()
@@ -254,7 +277,8 @@ class LossTracker:
     async def _save(self) -> None:
         """Store the state if it has changed. After a failure, the next update tries again."""
         due = sorted(each.value for each in self.due)
-        row = encode(_TAG, [due, self._settled, self.last_recovery])
+        kinds = [loss.kind.value for loss in self._final()]
+        row = encode(_TAG, [due, self._settled, self.last_recovery, kinds])
         if row != self._saved:
             try:
                 await self._state.set(_ROW, row)

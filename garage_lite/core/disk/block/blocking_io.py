@@ -340,10 +340,10 @@ class BlockIo:
                 return copy
         return None
 
-    def check_room(self) -> None:
-        """Raise DiskFull if every directory that takes blocks is full."""
+    def check_room(self, size: int = 0) -> None:
+        """Raise DiskFull if no directory that takes blocks has room for `size` bytes."""
         usable = [each for each in self.directories.values() if each.writable and each.mounted()]
-        if usable and not any(each.has_room(0) for each in usable):
+        if usable and not any(each.has_room(size) for each in usable):
             raise DiskFull(f"disk full: {usable[0].path} has only its reserved space left")
 
     def is_low(self) -> bool:

@@ -49,6 +49,7 @@ from garage_lite.core.disk.block.writes import BlockWrite, FileWrite, PlainBlock
 from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.ports import Buffer, Entropy, Files
 
@@ -142,6 +143,8 @@ class BlockCounts:
     deleted: int = 0
     moved: int = 0
     corrupted: int = 0
+    vanished: int = 0
+    """Blocks that were found to be gone from the disk."""
 
 
 class FileCheckResult(Enum):
@@ -214,7 +217,9 @@ class BlockFiles:
         self.space = StorageSpace(
             state, options.node[:16], self._used_bytes, lambda: self._read(block_io.is_low)
         )
-        self.space.check_disks = lambda: self._read(block_io.check_room)
+        self.space.check_disks = lambda: self._read(
+            partial(block_io.check_room, BLOCK_BYTES + PAGE_BYTES)
+        )
         self._count_against_limit(_USAGE, block_io.usage)
 
     @classmethod

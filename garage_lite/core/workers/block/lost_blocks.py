@@ -7,6 +7,7 @@ further blocks are a new loss.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.block.refcount import Reference, references
@@ -39,14 +40,15 @@ class LostBlocks:
         self._record, self._state = record, state
         self._recorded: frozenset[BlockHash] = frozenset()
         """The blocks as of the last update."""
+        self._vanished = 0
+        """The vanished blocks that have been dealt with."""
         self._next_us = 0
         self._updating = asyncio.Lock()
 
     async def update(self, *, is_checking: bool) -> None:
         """`is_checking` means that more missing blocks may be found, so that no loss ends."""
         clock = self._store.clock
-        has_work = self._queue.not_found or self._record.get(KIND) is not None
-        if not has_work or self._updating.locked() or clock.monotonic_us() < self._next_us:
+        if not self.has_work or self._updating.locked() or clock.monotonic_us() < self._next_us:
             return
         async with self._updating:
             begun_us = clock.monotonic_us()
@@ -55,6 +57,19 @@ class LostBlocks:
             finally:
                 took_us = clock.monotonic_us() - begun_us
                 self._next_us = begun_us + REST_FACTOR * took_us * (took_us > _QUICK_US)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether blocks are known to be missing."""
+        return bool(self._queue.not_found) or self._record.get(KIND) is not None
+
+    async def restored_count(self) -> int:
+        """Return how many vanished blocks the peers have replaced, once they have replaced all."""
+        count = self._store.files.counts.vanished - self._vanished
+        if not count or (not self.has_work and any(await missing_blocks(self._queue))):
+            return 0
+        self._vanished += count
+        return 0 if self.has_work else min(count, self._queue.received)
 
     async def _update(self, is_checking: bool) -> None:
         blocks = await self._still_missing()
@@ -114,7 +129,9 @@ class LostBlocks:
         return tuple(sorted(names)) or None
 
     def _are_accepted(self, blocks: frozenset[BlockHash]) -> bool:
-        row = self._state.get(_ROW) or b""
+        row = b""
+        with suppress(DamagedRow):
+            row = self._state.get(_ROW) or b""
         accepted = {row[at : at + _PREFIX_BYTES] for at in range(0, len(row), _PREFIX_BYTES)}
         return all(block[:_PREFIX_BYTES] in accepted for block in blocks)
 

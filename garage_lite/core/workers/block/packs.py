@@ -64,6 +64,7 @@ class PackWorker:
     def _queue_for_resync(self, block: BlockHash) -> list[Change]:
         if self._store.entry(block) is not None:
             return []
+        self._blocks.counts.vanished += 1
         return [Update(*row) for row in resync_rows(block, self._store.clock.now_us())]
 
     async def work(self) -> StepResult:

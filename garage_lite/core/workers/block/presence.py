@@ -81,6 +81,7 @@ class PresenceCheck:
             new = [block for block in absent if store.entry(block) is None]
             if new:
                 await store.write([row for block in new for row in resync_rows(block, now_us)])
+                store.files.counts.vanished += len(new)
                 self._queue.queued(len(new))
                 self._queue.notify()
             elif absent:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import loss_condition
-from garage_lite.core.health.events import HealthEvent, Transition, still_open
+from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
@@ -37,8 +37,7 @@ async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     for loss in reportable(context.background.losses.tracker.record.open):
         if (about := loss_condition(loss, me.hex(), name)).key not in logged:
             found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
-    found.sort(key=lambda event: event.at_ms, reverse=True)
-    return [event_json(event) for event in found[:EVENTS_SHOWN_MAX]]
+    return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
 
 
 async def has_fault(context: AdminContext) -> bool:

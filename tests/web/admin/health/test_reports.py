@@ -11,13 +11,19 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.disk.fs.files import LocalFile
-from garage_lite.core.errors import StorageFailed, Unavailable
+from garage_lite.core.errors import DiskFull, StorageFailed, Unavailable
+from garage_lite.core.health.conditions import KIND_OF_LOSS
+from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.ports import VolumeState
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.core.workers.block import presence
+from garage_lite.web.admin.health.events import FaultProbe
+from garage_lite.web.admin.health.messages import message_of
+from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -221,3 +227,56 @@ async def test_what_another_node_reports(lone, answer, expected):
     found = await call(replace(lone.context, cluster=cluster), "ListClusterTroubles", None)
     kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
     assert kinds - {"disk_low", "disk_full"} == expected
+
+
+@pytest.mark.parametrize("room", [0, 4000, BLOCK_BYTES])
+async def test_a_disk_without_room_for_a_block_does_not_take_writes(lone, room, monkeypatch):
+    """The disk may have plenty of free space, if that is reserved."""
+    await lay_out(lone, "z")
+    (directory,) = lone.context.blocks.files.directories
+    monkeypatch.setattr(directory, "has_room", lambda size: size <= room)
+    with pytest.raises(DiskFull):
+        await put(lone, await lone.bucket(), b"a", os.urandom(BLOCK_BYTES))
+    found = await lone.do("ListClusterTroubles")
+    assert [each["kind"] for each in found["troubles"]] == ["disk_full"]
+    assert not found["safety"]["writable"]
+    assert (await lone.do("GetClusterHealth"))["status"] == "degraded"
+    assert await FaultProbe(lone.context).any()
+
+
+async def test_a_distrusted_clock_does_not_take_writes(lone, monkeypatch):
+    await lay_out(lone, "z")
+    monkeypatch.setattr(lone.context.cluster, "clock_is_sane", lambda: False)
+    assert await verdicts(lone.context) == ({"clock_wrong"}, "degraded", "warn")
+    assert not (await lone.do("ListClusterTroubles"))["safety"]["writable"]
+
+
+@pytest.mark.parametrize("kind", [each for each in LossKind if each is not LossKind.MISSING_BLOCKS])
+async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
+    await lay_out(lone, "z")
+    background, monitor = lone.context.background, HealthMonitor(lone.context)
+    record, shown = background.losses.tracker.record, KIND_OF_LOSS[kind].value
+
+    async def alerts(language):
+        events = [each for each in await monitor.check() if each.about.kind.value == shown]
+        return [message_of(each, language, "").text for each in events]
+
+    await record.record(Loss(kind, 1000, ("a cause",)))
+    (first,) = await alerts("en")
+    assert "a cause" in first and "garage-lite troubles" in first
+    await record.record(Loss(kind, 2000, (), tuple(f"b/{n}\n" for n in range(60)), 70))
+    (named,) = await alerts("fr")
+    assert "b/0 , b/1 , b/2 , et 67 autres" in named and not await alerts("en")
+    (event,) = (each for each in await lone.do("ListClusterEvents") if each["kind"] == shown)
+    assert event["detail"]["objectCount"] == 70
+    background.start()
+    await until(lambda: not background.is_checking())
+    status = "healthy" if kind is LossKind.REPAIRED else "degraded"
+    assert await verdicts(lone.context) == ({shown}, status, "warn")
+    (loss,) = (await lone.here("ListLosses"))["losses"]
+    assert (loss["kind"], len(loss["objects"]), loss["objectCount"]) == (kind.value, 60, 70)
+    refusal = await lone.refused("AcceptLosses", {"node": "self", "body": {"kinds": ["x"]}})
+    assert "kinds may contain only" in refusal.message
+    assert (await lone.here("AcceptLosses", {}))["losses"] == [loss]
+    assert await verdicts(lone.context) == ALL_WELL
+    assert len(await alerts("en")) == 1
