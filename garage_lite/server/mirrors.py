@@ -21,12 +21,8 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
     def minute() -> int:
         return platform.minute_of_day(platform.clock.now_us())
 
-    async def doubt() -> str | None:
-        if node.metadata.status().damage or node.background.is_recovering():
-            return "This node's metadata is damaged or recovering; see `garage-lite troubles`."
-        return None
-
     def create() -> Mirrors:
+        from garage_lite.server.mirror_doubt import SourceDoubt
         from garage_lite.web.transfer.mirror.service import Mirrors, MirrorServices
 
         limits = (
@@ -41,7 +37,7 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
                 node.directory,
                 lambda: admin.known,
                 platform.minute_of_day,
-                doubt,
+                SourceDoubt(node, admin).reason,
                 limits,
             )
         )

@@ -83,7 +83,7 @@ async def test_an_unknown_renaming_keeps_every_object_that_may_be_a_copy(p, stor
         await p.local.delete("src", key)
     run = await p.run()
     assert await p.copies() == {"aA": b"1", "same size": b"2"}
-    assert run.error is None and "was not deleted" in run.report.notes[-1].message
+    assert run.error is None and "were not deleted" in run.report.notes[-1].message
 
 
 async def test_a_key_that_changes_its_case_keeps_its_copy(p, stores_as):

@@ -31,12 +31,12 @@ from garage_lite.web.transfer.mirror.record import Run, Settings
 
 _YIELD_KEYS: Final = 128
 _RENAMED: Final = (
-    "The server lists this object under another name, for example without a leading slash. The"
-    " copy is kept up to date, but a restore brings it back under that name."
+    "The server lists some copies under other names, for example without a leading slash. They are"
+    " kept up to date, but a restore brings them back under those names."
 )
 _KEPT: Final = (
-    "The bucket lacks this object, but it was not deleted: it may be the copy of an object that"
-    " the server lists under another name."
+    "Some objects that the bucket lacks were not deleted, because they may be copies that the"
+    " server lists under other names."
 )
 
 

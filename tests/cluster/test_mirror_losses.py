@@ -1,0 +1,65 @@
+"""A mirror with --delete keeps the copies of what real nodes may have lost."""
+
+import json
+import subprocess
+
+import pytest
+
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.losses import record_loss
+from garage_lite.core.health.losses import Loss, LossKind
+from tests.cluster.load import BUCKET, ask
+from tests.cluster.processes import ProcessCluster, is_settled
+from tests.release.answers import parse_xml
+from tests.release.features import REMOTE_KEY, remote_server
+from tests.release.nodes import ROOT, TreeNode, program
+from tests.release.test_stored_data import restore_snapshot
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("count", [1, 2])
+def test_deletions_wait_until_the_loss_is_accepted(tmp_path, count):
+    nodes = [TreeNode(tmp_path / f"node{number}", copies=count) for number in range(count)]
+    cluster, first, last = ProcessCluster(nodes), nodes[0], nodes[-1]
+
+    def call(method, key=""):
+        assert ask(first, cluster.key, method, key).status < 300
+
+    def copies():
+        listing = parse_xml(remote.call("GET", "/copy").body)["ListBucketResult"][0]
+        return [each["Key"][0] for each in listing["Contents"]]
+
+    def run():
+        words = [*program(ROOT), "-c", first.config, "mirror", "run", "m"]
+        return subprocess.run(words, capture_output=True, text=True, timeout=120)
+
+    try:
+        with remote_server(tmp_path / "remote") as remote:
+            cluster.start()
+            cluster.until(lambda: all(map(is_settled, nodes)))
+            call("PUT")
+            call("PUT", "early")
+            first.cli("meta", "snapshot")
+            call("PUT", "lost")
+            bucket = first.asked(f"GetBucketInfo?globalAlias={BUCKET}")["id"]
+            mirror = {"bucketId": bucket, "url": f"{remote.node.endpoint}/copy", "delete": True}
+            first.cli("json-api", "CreateMirror", json.dumps({**mirror, **REMOTE_KEY, "name": "m"}))
+            assert run().returncode == 0
+            last.stop()
+            if last is first:
+                restore_snapshot(last.directory / "meta")
+            else:
+                loss = Loss(LossKind.ROWS_LOST, 1, is_final=True)
+                record_loss(LocalFiles(), str(last.directory / "meta"), loss)
+            last.start()
+            cluster.until(lambda: all(node.connections() == count - 1 for node in nodes))
+            call("DELETE", "lost")
+            call("PUT", "new")
+            done = run()
+            assert done.returncode == 1 and "loss accept" in done.stderr, done
+            assert "Nothing was deleted" in done.stderr and copies() == ["early", "lost", "new"]
+            first.cli("loss", "accept", "--yes")
+            cluster.until(lambda: run().returncode == 0, 120)
+            assert copies() == ["early", "new"]
+    finally:
+        cluster.stop()
