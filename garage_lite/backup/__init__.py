@@ -9,6 +9,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     folder         reads and writes a backup folder; `describe` summarizes one
     settings       collects a node's key, configuration and secrets
     cluster_keys   collects and restores the cluster keys of SSE-S3
+    history        decides whether a node's state may replace a backup
     source         a consistent view of a node, from a snapshot or from a stopped node's files
     create         copies a source into a folder
     verify         checks every file of a folder

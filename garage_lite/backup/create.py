@@ -1,7 +1,8 @@
 """Copies a source into a backup folder. The same code runs in the command and in the node.
 
 The source's blocks and the previous block list are both in hash order. They are compared one page
-at a time, so memory use does not depend on the number of blocks.
+at a time, so memory use does not depend on the number of blocks. The blocks that a page adds are
+read in the order of the packs, which spares a hard disk long seeks.
 """
 
 from __future__ import annotations
@@ -22,8 +23,9 @@ from garage_lite.backup.format import (
     Generation,
     Index,
 )
+from garage_lite.backup.history import ADVICE, Saved
 from garage_lite.backup.host import Host, InThread, threads
-from garage_lite.backup.source import PARALLEL_BLOCKS_MAX, Contents, Source
+from garage_lite.backup.source import PAGE_BLOCKS, PARALLEL_BLOCKS_MAX, Contents, Source
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.health.backups import GoodBackup, Progress
 from garage_lite.core.ids import BlockHash
@@ -31,6 +33,8 @@ from garage_lite.core.tasks import gather_or_cancel
 
 Report = Callable[[Progress], None]
 _LIST_PIECE_BYTES: Final = PIECE_BYTES // 4
+_SORTED_BLOCKS: Final = 8192
+"""The blocks of a page. They take about 2 MiB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,7 @@ async def create(
             check_all = check_all or await run(lambda: folder.damage_found)
             mount = await run(host.mount_point, path)
             await run(folder.check_present)
+            await _compare(source, path, index)
             report(Progress("snapshot"))
             contents = await source.begin(path, mount)
             copy = _Copy(source, contents, folder, run, report)
@@ -81,11 +86,27 @@ async def create(
                 raise
             index = await run(_commit, folder, index, generation)
             report(Progress("cleanup", size=copy.copied_bytes))
-            await _remove_unneeded(folder, index, run)
+            try:
+                await _remove_unneeded(folder, index, run)
+            except PieceDamaged:
+                # Without the list of the last complete backup, any block may be one of its own.
+                if generation.is_complete:
+                    raise
     if generation.is_complete:
         summary = generation.summary
         await source.succeeded(GoodBackup(summary.made_ms, path, summary.objects, generation.size))
     return Created(index, copy.copied_blocks, copy.copied_bytes)
+
+
+async def _compare(source: Source, path: str, index: Index) -> None:
+    """Have a node that is behind the folder record a loss, so that this run is incomplete and
+    keeps the complete backup. An incomplete backup would be replaced, so the run is refused."""
+    for newest in index.generations[:1]:
+        if await source.compare(path, Saved.of(newest)) and not newest.is_complete:
+            raise BackupFailed(
+                f"{path} holds a newer backup than the state that this node was restored to. It is"
+                f" incomplete, and was left unchanged. {ADVICE}."
+            )
 
 
 async def _remove_unneeded(folder: Folder, index: Index, run: InThread) -> None:
@@ -98,12 +119,6 @@ def _commit(folder: Folder, index: Index, generation: Generation) -> Index:
     for directory in (METADATA, BLOCKS, ""):
         folder.sync(directory)
     index = index.with_generation(generation)
-    try:
-        for kept in index.generations[1:]:
-            for piece in kept.metadata_pieces():
-                folder.read_metadata(piece)
-    except PieceDamaged:  # the older generation can't be restored any more
-        index = Index(index.owner, (generation,))
     folder.write_index(index)
     folder.set_damage_found(False)
     return index
@@ -186,9 +201,8 @@ class _Copy:
     async def _copy_blocks(self, previous: _PreviousSizes) -> list[str]:
         pieces: list[str] = []
         records = bytearray()
-        after: BlockHash | None = None
-        while page := await self._source.blocks(after):
-            after = page[-1]
+        page: list[BlockHash] = []
+        while page := await self._page(page[-1] if page else None):
             sizes = await self._copy_page(page, previous)
             for block in page:
                 if block in sizes:
@@ -201,14 +215,31 @@ class _Copy:
             pieces.append(await self._store_metadata(bytes(records)))
         return pieces
 
+    async def _page(self, after: BlockHash | None) -> list[BlockHash]:
+        page: list[BlockHash] = []
+        while len(page) < _SORTED_BLOCKS and (more := await self._source.blocks(after)):
+            page += more
+            after = more[-1]
+        return page
+
+    async def _in_pack_order(self, blocks: list[BlockHash]) -> list[BlockHash]:
+        positions: list[int] = []
+        for start in range(0, len(blocks), PAGE_BLOCKS):
+            positions += await self._source.positions(blocks[start : start + PAGE_BLOCKS])
+        return [blocks[at] for at in sorted(range(len(blocks)), key=positions.__getitem__)]
+
     async def _copy_page(
         self, page: Sequence[BlockHash], previous: _PreviousSizes
     ) -> dict[BlockHash, int]:
         """Return the size to record for each block, leaving out those that nothing needs."""
-        listed = await self._run(lambda: {block: previous.of(block) for block in page})
-        sizes = await self._run(self._unchanged, listed)
-        waiting = iter([block for block in page if block not in sizes])
-        self._advance(len(sizes))
+        sizes: dict[BlockHash, int] = {}
+        for start in range(0, len(page), PAGE_BLOCKS):
+            unchanged = await self._run(
+                self._unchanged, page[start : start + PAGE_BLOCKS], previous
+            )
+            sizes |= unchanged
+            self._advance(len(unchanged))
+        waiting = iter(await self._in_pack_order([block for block in page if block not in sizes]))
 
         async def work() -> None:
             for block in waiting:
@@ -220,11 +251,14 @@ class _Copy:
         await gather_or_cancel(work() for _ in range(self._contents.parallel_blocks))
         return sizes
 
-    def _unchanged(self, listed: dict[BlockHash, int | None]) -> dict[BlockHash, int]:
+    def _unchanged(
+        self, blocks: Sequence[BlockHash], previous: _PreviousSizes
+    ) -> dict[BlockHash, int]:
         return {
             block: size
-            for block, size in listed.items()
-            if size is not None and self._folder.good_block_size(block, size) == size
+            for block in blocks
+            if (size := previous.of(block)) is not None
+            and self._folder.good_block_size(block, size) == size
         }
 
     async def _copy_block(self, block: BlockHash) -> int | None:

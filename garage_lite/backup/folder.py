@@ -262,6 +262,16 @@ class Folder:
         """Return the verified content of a metadata piece. Raises PieceDamaged."""
         return self._read_piece(metadata_path(piece), BlockHash(bytes.fromhex(piece)))[1]
 
+    def extract(self, pieces: Sequence[str], path: str) -> None:
+        """Join metadata pieces into a new, synced file. Raises PieceDamaged."""
+        with contextlib.closing(self._files.open(path, OpenMode.CREATE)) as file:
+            offset = 0
+            for piece in pieces:
+                content = self.read_metadata(piece)
+                file.write_at(offset, [content])
+                offset += len(content)
+            file.sync()
+
     def store_metadata(self, content: bytes) -> tuple[str, int]:
         """Store a piece unless there is a good copy. Return its name and the bytes written."""
         piece = blake3(content).hexdigest()

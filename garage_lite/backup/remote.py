@@ -14,12 +14,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
 from garage_lite.backup.folder import Claimant
 from garage_lite.backup.format import BackupFailed, Owner, Summary
+from garage_lite.backup.history import Saved
 from garage_lite.backup.service import BackupService
 from garage_lite.backup.source import Contents, Source
 from garage_lite.core.block.format import StoredBlock
@@ -113,6 +114,10 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             except asyncio.CancelledError:
                 session.close()
                 raise
+        case ["compare", str() as folder, [int(), int(), int(), list() | None] as saved]:
+            return await source.compare(folder, Saved(*saved))
+        case ["positions", list() as blocks] if all(isinstance(each, bytes) for each in blocks):
+            return await source.positions(blocks)
         case ["begin", str() as folder, str() as mount]:
             return asdict(await source.begin(folder, mount))
         case ["read", str() as name, int() as offset] if offset >= 0:
@@ -186,6 +191,21 @@ class _RemoteSource:
         except BackupFailed as error:
             self._lost = error
             await self._client.close()  # fails the calls in flight
+
+    async def _call_if_known(self, *request: Any) -> Any:
+        """Return None if the node runs a release that lacks the method."""
+        try:
+            return await self.call(*request)
+        except BackupFailed as error:
+            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+                raise
+            return None
+
+    async def compare(self, folder: str, saved: Saved) -> bool:
+        return bool(await self._call_if_known("compare", folder, list(saved)))
+
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
+        return list(await self._call_if_known("positions", list(blocks)) or [0] * len(blocks))
 
     async def begin(self, folder: str, mount: str) -> Contents:
         found = await self.call("begin", folder, mount)

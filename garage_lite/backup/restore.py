@@ -17,6 +17,7 @@ from garage_lite.backup.create import Report
 from garage_lite.backup.destination import Destination, Plan, plan_restore
 from garage_lite.backup.folder import Folder, PieceDamaged
 from garage_lite.backup.format import BackupFailed, Generation, Index
+from garage_lite.backup.history import RESTORED_STATE, restored_state, saved_losses
 from garage_lite.backup.host import (
     Host,
     InThread,
@@ -42,7 +43,7 @@ from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.writes import BlockWrite
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.high_water import forget_marks
-from garage_lite.core.disk.losses import LOSSES_NAME
+from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
@@ -53,7 +54,6 @@ from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
-from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.node import METALOG, RESTORE_MARKER
@@ -113,10 +113,12 @@ async def restore(
             await run(target.begin)
             for name, pieces in generation.metadata.items():
                 report(Progress("restore", 0, generation.summary.blocks))
-                await run(target.write_metadata, folder, name, pieces)
+                await run(folder.extract, pieces, f"{target.metalog}/{name}")
             await run(host.files.sync_directory, target.metalog)
             copy = _BlockCopy(host, folder, generation, run, report, partial)
             await copy.into(plan, log_file_bytes)
+            for loss in saved_losses(generation):
+                await run(record_loss, host.files, plan.metadata_dir, loss)
             await run(target.finish)
         except (OSError, GarageLiteError) as error:
             raise _interrupted(error, await run(host.files.exists, target.marker)) from error
@@ -293,18 +295,6 @@ class _Target:
             self._make_directory(path)
             replace_whole(files, path, MARKER_NAME, b"")
 
-    def write_metadata(self, folder: Folder, name: str, pieces: list[str]) -> None:
-        file = self._files.open(f"{self.metalog}/{name}", OpenMode.CREATE)
-        try:
-            offset = 0
-            for piece in pieces:
-                content = folder.read_metadata(piece)
-                file.write_at(offset, [content])
-                offset += len(content)
-            file.sync()
-        finally:
-            file.close()
-
     def finish(self) -> None:
         """Write the settings, give everything to its user, and allow the node to start."""
         files, plan = self._files, self._plan
@@ -385,6 +375,7 @@ class _BlockCopy:
                     )
                     await write.sync()
                     await index.write(write.rows())
+            await state.set(RESTORED_STATE, restored_state(self._generation, host.entropy.token(8)))
             if self.missing:
                 await state.set(BLOCKS_LOST, b"\x01")
 

@@ -16,6 +16,7 @@ from typing import Any, Final
 from garage_lite.backup.create import create
 from garage_lite.backup.folder import Claimant, Folder, claim
 from garage_lite.backup.format import INDEX, BackupFailed
+from garage_lite.backup.history import NodeHistory
 from garage_lite.backup.host import Host, threads
 from garage_lite.backup.source import Change, LocalSource, Metadata, NodeParts, check_single_node
 from garage_lite.backup.verify import verify
@@ -62,8 +63,21 @@ class BackupService:
         self._host, self._node = host, node
         self._store = node.storage.blocks.store
         directories = self._store.files.directories
+        history = NodeHistory(
+            node.state.get,
+            lambda: node.metadata.position[1],
+            lambda: node.losses.open,
+            node.losses.record,
+        )
         self._parts = NodeParts(
-            host, node.config, node.key, hostname, console_directory, directories, self._read_block
+            host,
+            node.config,
+            node.key,
+            hostname,
+            console_directory,
+            directories,
+            history,
+            self._read_block,
         )
         self.record = BackupRecord.decode(node.state.get(STATE_NAME))
         self.progress: Progress | None = None
@@ -283,7 +297,7 @@ class BackupService:
             message = str(error) if expected else f"An internal error: {error!r}"
             log.error("%s can't be verified: %s", path, message, exc_info=not expected)
         else:
-            if problems := found.index.generations[0].problems:
+            if problems := found.problems:
                 message = f"The backup is incomplete. {problems[0]}."
             if found.damage.count:
                 then = "The next backup repairs it." if found.is_noted else "Check its disk."
@@ -310,13 +324,6 @@ class BackupService:
             raise BackupFailed(
                 f"The backup folder {path} is missing or empty. Connect and mount its disk."
                 " For a new disk, set the schedule again."
-            )
-        is_own = index.owner == (await self._claimant()).owner  # `create` refuses any other
-        if is_own and (index.run or 0) > self.record.run:
-            raise BackupFailed(
-                f"{path} holds a newer backup than the one that this node was restored from, or"
-                " another copy of the node writes to it. It was left unchanged. To replace it, set"
-                " the schedule again. To keep it, choose another folder."
             )
         async with self.source() as source:
             created = await create(self._host, source, path, self._report)

@@ -15,25 +15,30 @@ from garage_lite import __version__
 from garage_lite.backup.cluster_keys import collect_keys
 from garage_lite.backup.folder import Claimant
 from garage_lite.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
+from garage_lite.backup.history import HISTORY, NodeHistory, Saved
 from garage_lite.backup.host import Host, InThread, threads
 from garage_lite.backup.mounts import known_mounts, remember_mount
 from garage_lite.backup.settings import collect
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.block.pack_index import decode_location, location_row
 from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
 from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
+from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
+from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.limits import BACKUP_BLOCK_BYTES, KIB, MIB
+from garage_lite.core.limits import BACKUP_BLOCK_BYTES, KIB, LOG_FILE_BYTES, MIB
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
@@ -46,7 +51,7 @@ from garage_lite.core.model.rowkeys import (
     pending_row,
 )
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
-from garage_lite.core.table.doctor import WANTED_MAX, BlockPresence, check_rows
+from garage_lite.core.table.doctor import REFERENCE_CHECK, WANTED_MAX, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, refuse_unfinished_restore
 
@@ -74,6 +79,10 @@ class Source(Protocol):
     @property
     def claimant(self) -> Claimant: ...
 
+    async def compare(self, folder: str, saved: Saved) -> bool:
+        """Return whether the folder is ahead of the node. The node then has an unaccepted loss."""
+        ...
+
     async def begin(self, folder: str, mount: str) -> Contents:
         """Fix the state to copy. `mount` is the mount point that the backup folder is under."""
         ...
@@ -84,6 +93,10 @@ class Source(Protocol):
 
     async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
         """Return the next referenced blocks in hash order, or none after the last."""
+        ...
+
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
+        """Return for each block a number by which blocks sort as they lie in the packs."""
         ...
 
     async def block(self, block: BlockHash) -> StoredBlock | None:
@@ -178,6 +191,14 @@ class Metadata:
             block for _, block in zip(range(PAGE_BLOCKS), self._referenced(after), strict=False)
         ]
 
+    def position(self, block: BlockHash) -> int:
+        try:
+            value = self.rows.get(location_row(block))
+            location = decode_location(value) if value else None
+        except StorageFailed:  # `damage` reports it
+            return 0
+        return int.from_bytes(location.pack[:4], "big") << 32 | location.offset if location else 0
+
     def is_loss(self, block: BlockHash) -> bool:
         """A write adds each reference before its block, so an unfinished one may lack blocks."""
         try:
@@ -194,13 +215,26 @@ class Metadata:
         return not pending or Pending.decode(pending).state is PendingState.DONE
 
     def damaged_objects(self) -> list[str]:
+        return list(self._check("block"))
+
+    def unsound_objects(self) -> list[str]:
+        """Describe the first objects whose rows are incomplete. A block without a reference is
+        not in the backup, although its object needs it."""
+        found = self._check("object", REFERENCE_CHECK)
+        problems = [f"Incomplete object: {name} ({text})" for name, text in found.items()]
+        advice = (
+            "To rebuild what can be derived, stop the node and run `garage-lite doctor --repair`"
+        )
+        return problems and [*problems, advice]
+
+    def _check(self, *checks: str) -> dict[str, str]:
         def presence(block: BlockHash) -> BlockPresence:
             return BlockPresence.MISSING if block in self._lost else BlockPresence.HERE
 
         findings = Findings()
         check_rows(self.rows, presence, self._host.clock.now_us(), findings)
-        names = dict.fromkeys(each.where for each in findings.reported if each.check == "block")
-        return list(names)[:PROBLEMS_MAX]
+        found = {each.where: each.text for each in findings.reported if each.check in checks}
+        return dict(list(found.items())[:PROBLEMS_MAX])
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,6 +247,7 @@ class NodeParts:
     hostname: str
     console_directory: str
     directories: Sequence[BlockDirectory]
+    history: NodeHistory
     read_block: Callable[[BlockHash], Awaitable[StoredBlock]]
     """Returns a verified block. Raises StorageFailed if the node has no good copy."""
 
@@ -259,6 +294,16 @@ class LocalSource:
             raise BackupFailed("The backup has not begun.")
         return self._opened
 
+    async def compare(self, folder: str, saved: Saved) -> bool:
+        history = self._parts.history
+        if not history.is_behind(folder, saved):
+            return False
+        # Accepting the loss must cover this backup, also if the clock is behind.
+        at_ms = max(saved.made_ms, self._parts.host.clock.now_us() // 1000)
+        detail = f"{folder} holds a newer backup of this node, or of another copy of it"
+        await history.record(Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True))
+        return True
+
     async def begin(self, folder: str, mount: str) -> Contents:
         parts = self._parts
         await self._run(parts.remember_mount, folder, mount)
@@ -277,8 +322,10 @@ class LocalSource:
             self._key_ids = keys.ids
             self._files = await self._run(metadata.files)
             summary = await self._run(metadata.summary, made_ms, parts.hostname)
+            unsound = [] if metadata.damage else await self._run(metadata.unsound_objects)
+        settings[HISTORY], losses = parts.history.describe(metadata.rows.sequence)
         parallel = min(PARALLEL_BLOCKS_MAX, BACKUP_BLOCK_BYTES // parts.config.block_size)
-        damage = [*metadata.damage, *keys.problems]
+        damage = [*metadata.damage, *keys.problems, *losses, *unsound]
         return Contents(summary, settings, self._files, damage, max(1, parallel))
 
     async def read(self, name: str, offset: int) -> bytes:
@@ -289,6 +336,9 @@ class LocalSource:
 
     async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
         return await self._run(self._metadata.blocks, after)
+
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
+        return await self._run(lambda: [self._metadata.position(block) for block in blocks])
 
     async def block(self, block: BlockHash) -> StoredBlock | None:
         try:
@@ -344,6 +394,29 @@ def _check_markers(host: Host, config: Config) -> None:
             )
 
 
+def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThread) -> NodeHistory:
+    """This blocks. The losses include those that the node will record when it starts."""
+    files, directory, now_ms = host.files, config.metadata_dir, host.clock.now_us() // 1000
+    losses = list(read_losses(files, directory, now_ms))
+    writable = [each.path for each in config.data_dir if not each.read_only]
+    position = rows.manifest.store_id, rows.sequence
+    older = older_metadata(files, directory, writable, position)
+    if not ran_last(files, directory, position):
+        if is_snapshot(files, rows.directory, LOG_FILE_BYTES):
+            older = older or "the metadata is a snapshot"
+        if rows.manifest.damage and not losses:
+            losses.append(Loss(LossKind.ROWS_LOST, now_ms, tuple(rows.manifest.damage[:1])))
+    if older is not None:
+        losses.append(Loss(LossKind.OLDER_METADATA, now_ms, (older,)))
+
+    async def record(loss: Loss) -> None:
+        with _explaining_errors():
+            await run(record_loss, files, directory, loss)
+        losses.append(loss)
+
+    return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses, record)
+
+
 @contextlib.asynccontextmanager
 async def stopped_node(
     host: Host, config: Config, hostname: str, console_directory: str
@@ -382,6 +455,9 @@ async def stopped_node(
         async def read_block(block: BlockHash) -> StoredBlock:
             return (await run(blocks.get, block)).stored
 
-        parts = NodeParts(host, config, key, hostname, console_directory, directories, read_block)
+        history = await run(_stopped_history, host, config, metadata.rows, run)
+        parts = NodeParts(
+            host, config, key, hostname, console_directory, directories, history, read_block
+        )
         claimant = await run(parts.claimant, metadata.rows.manifest.store_id)
         yield LocalSource(parts, claimant, run, open_metadata, None)

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+import os
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from garage_lite.backup.create import Report
 from garage_lite.backup.folder import Folder, PieceDamaged
-from garage_lite.backup.format import LOST, Generation, Index
+from garage_lite.backup.format import LOST, BackupFailed, Generation, Index
+from garage_lite.backup.history import HISTORY
 from garage_lite.backup.host import Host, InThread, threads
+from garage_lite.backup.source import Metadata
+from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash
 
@@ -47,6 +52,8 @@ class Verified:
     """The damage to the last complete generation, if that is not the newest."""
     is_noted: bool
     """Whether the folder now tells the next run to repair the damage."""
+    problems: list[str]
+    """What the newest generation lacks, although its files may be intact."""
 
 
 async def verify(host: Host, path: str, report: Report) -> Verified:
@@ -65,7 +72,33 @@ async def verify(host: Host, path: str, report: Report) -> Verified:
             for generation in index.generations[1:]:
                 older = await check_generation(folder, generation, run, report)
             is_noted = bool(damage.count) and await run(_note_damage, folder)
-    return Verified(index, damage, older, is_noted)
+            newest = index.generations[0]
+            problems = newest.problems
+            if not problems and not damage.metadata and HISTORY not in newest.settings:
+                problems = await run(_unsound_objects, host, folder, newest)
+    return Verified(index, damage, older, is_noted, problems)
+
+
+def _unsound_objects(host: Host, folder: Folder, generation: Generation) -> list[str]:
+    """Check the rows of a backup that an older release made without checking them. This blocks.
+
+    The metadata is read from a temporary copy, because its files are memory-mapped.
+    """
+    parent = os.environ.get("TMPDIR") or "/var/tmp"
+    directory = f"{parent}/garage-lite-verify-{host.entropy.token(8).hex()}"
+    with contextlib.ExitStack() as stack:
+        try:
+            host.files.make_directory(directory)
+            stack.callback(remove_snapshot, host.files, directory)
+            for name, pieces in generation.metadata.items():
+                folder.extract(pieces, f"{directory}/{name}")
+        except OSError as error:
+            raise BackupFailed(
+                f"An older version made this backup. Checking its objects needs a copy of its"
+                f" metadata in {parent}, which failed: {error.strerror}. Set TMPDIR to another"
+                " folder, or update the backup first."
+            ) from error
+        return Metadata(host, directory, stack).unsound_objects()
 
 
 def _note_damage(folder: Folder) -> bool:

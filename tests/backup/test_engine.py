@@ -10,11 +10,12 @@ from blake3 import blake3
 from garage_lite.backup import create as create_module
 from garage_lite.backup import source as source_module
 from garage_lite.backup.create import create
-from garage_lite.backup.folder import describe
+from garage_lite.backup.folder import Folder, describe
 from garage_lite.backup.format import INDEX, INDEX_COPY, BackupFailed, block_path
 from garage_lite.backup.source import stopped_node
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import DataDirError, InvalidArgument
+from garage_lite.core.health.losses import LossKind
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
@@ -121,6 +122,8 @@ async def test_a_node_that_went_back_in_time_reuses_file_numbers_safely():
     async with twin.running() as node:
         await node.put(x=b"2222")
         await node.node.metadata.flush()
+        assert "holds a newer backup" in (await node.back_up()).generation.problems[0]
+        await node.node.background.losses.accept(set(LossKind))
         await node.back_up()
     assert await restored(twin) == {**OBJECTS, "x": b"2222"}
 
@@ -500,15 +503,20 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
         await asyncio.sleep(HOUR)
     other = host.new_machine()
     await other.restore()
-    newer = other.contents("/usb/hourly")
+    (newer,) = Folder(other.files, "/usb/hourly").finished_index().generations
+    blocks = other.contents("/usb/hourly/blocks")
     async with other.running() as node, in_background(node.service.run_schedule()):
         await node.back_up()
         await asyncio.sleep(60)
         assert "holds a newer backup" in node.service.record.failure.message
-        assert other.contents("/usb/hourly") == newer
         await node.service.set_schedule("/usb/hourly", HOUR, False)
-        await asyncio.sleep(60)
-        assert describe(other.files, "/usb/hourly").summary.objects == 1
+        await asyncio.sleep(2 * HOUR)
+        assert Folder(other.files, "/usb/hourly").finished_index().generations[1] == newer
+        assert other.contents("/usb/hourly/blocks") == blocks
+        await node.node.background.losses.accept(set(LossKind))
+        await asyncio.sleep(HOUR)
+        (only,) = Folder(other.files, "/usb/hourly").finished_index().generations
+        assert only.is_complete and only.summary.objects == 1
 
 
 @simulated

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from garage_lite.backup.create import Created, Report, create
 from garage_lite.backup.destination import Destination
-from garage_lite.backup.format import Generation
+from garage_lite.backup.format import Generation, Index
 from garage_lite.backup.host import Host, nearest_existing, parent_of
 from garage_lite.backup.remote import running_node
 from garage_lite.backup.restore import restore
@@ -102,6 +102,14 @@ def _contents(generation: Generation) -> str:
     )
 
 
+def _last_complete(index: Index) -> str:
+    return "".join(
+        f" The last complete backup is kept too: {_contents(kept)}."
+        " `garage-lite backup restore --last-complete` restores it."
+        for kept in index.generations[1:]
+    )
+
+
 def _print_lines(lines: Iterable[str]) -> None:
     for line in lines:
         print(printable(line))
@@ -116,7 +124,7 @@ def create_backup(context: Context) -> None:
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
     if not generation.is_complete:
         _print_lines(generation.problems)
-        kept = " The last complete backup is kept too." * (len(created.index.generations) > 1)
+        kept = _last_complete(created.index)
         raise CommandFailed(
             f"The backup in {path} is incomplete, because the node has lost the data listed above."
             f" Everything else is in it.{kept}"
@@ -168,7 +176,7 @@ def verify_backup(context: Context) -> None:
         verified = asyncio.run(verify(host, path, report))
     generation, damage = verified.index.generations[0], verified.damage
     name = f"{verified.index.owner.node[:16]} ({generation.summary.hostname})"
-    _print_lines([f"Backup of node {name}: {_contents(generation)}.", *generation.problems])
+    _print_lines([f"Backup of node {name}: {_contents(generation)}.", *verified.problems])
     _print_lines(damage.named)
     _print_lines(f"In the last complete backup, {text}" for text in verified.older_damage.named)
     if damage.count:
@@ -177,8 +185,11 @@ def verify_backup(context: Context) -> None:
             f"The backup is damaged (files affected: {damage.count}). To repair it from the node,"
             f" run: garage-lite backup create {option}{shlex.quote(path)}"
         )
-    if not generation.is_complete:
-        raise CommandFailed("The backup is incomplete: the node had lost the data listed above.")
+    if verified.problems:
+        raise CommandFailed(
+            "The backup is incomplete: the node had lost the data listed above."
+            + _last_complete(verified.index)
+        )
     print("Every file of the backup is intact.")
 
 

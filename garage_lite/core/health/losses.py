@@ -25,6 +25,8 @@ TAG: Final = 1
 COPY_BYTES: Final = 64 * KIB
 OBJECTS_MAX: Final = 1000
 """Maximum number of names in a loss. Fewer are stored if they do not fit into a copy."""
+ACCEPTED_STATE: Final = "loss accepted"
+"""The node's state with the time, in decimal milliseconds, up to which lost rows are accepted."""
 DETAILS_MAX: Final = 5
 _DETAIL_CHARACTERS_MAX: Final = 300
 _CHECKSUM_BYTES: Final = 16

@@ -27,7 +27,7 @@ from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX
 from garage_lite.core.errors import DamagedRow, NodeError
-from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind, without
+from garage_lite.core.health.losses import ACCEPTED_STATE, METADATA_KINDS, Loss, LossKind, without
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Clock
 
@@ -257,6 +257,12 @@ class LossTracker:
         self._plan()
         await self._save()
         self.changed.set()
+        if gone & METADATA_KINDS:
+            until_ms = max(self._now_ms(), *(loss.at_ms for loss in accepted))
+            try:
+                await self._state.set(ACCEPTED_STATE, b"%d" % until_ms)
+            except NodeError as error:
+                log.warning("A newer backup will be reported as a loss again: %s", error.message)
         for loss in accepted:
             log.warning("The owner has accepted a loss (%s).", loss.kind.value)
         return accepted
