@@ -207,7 +207,7 @@ async def restored(maker: Troublemaker) -> None:
 
 
 async def damaged_metadata(maker: Troublemaker) -> None:
-    """Flip bits in the WAL and SSTables of a stopped machine. At most one disk is lost per run."""
+    """Flip bits in the metadata files of a stopped machine. At most one disk is lost per run."""
     if maker.has_lost:
         return
     maker.has_lost = True
@@ -217,7 +217,7 @@ async def damaged_metadata(maker: Troublemaker) -> None:
     for path in node.files.paths():
         name = path.rsplit("/", 1)[1]
         size = node.files.file_size(path)
-        if "/metalog/" in path and name.startswith(("log-", "segment-")) and size:
+        if "/metalog/" in path and name.startswith(("log-", "segment-", "parity-")) and size:
             for _ in range(maker.random.randrange(3)):
                 node.files.rot(path, maker.random.randrange(min(size, 20_000)))
     await node.start()
