@@ -138,10 +138,10 @@ class NodeProcess:
             select.select([child], [], [], STOP_SECONDS_MAX)
             os.close(child)
 
-    def cli(self, *words: str) -> str:
+    def cli(self, *words: str, timeout: float = 30) -> str:
         """Run a CLI command and return its output. Raises AssertionError if it fails."""
         done = subprocess.run(
-            [*self._command(), *words], capture_output=True, text=True, timeout=30
+            [*self._command(), *words], capture_output=True, text=True, timeout=timeout
         )
         assert done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}"
         return done.stdout

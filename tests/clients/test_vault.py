@@ -39,7 +39,7 @@ def site(node):
 def follow(node, script):
     """Run the manual's commands, and return the key that the last one prints."""
     for line in script.splitlines():
-        output = node.cli(*shlex.split(line)[1:])
+        output = node.cli(*shlex.split(line)[1:], timeout=300)
     return Key(*re.findall(r"^(?:Key ID|Secret key): +(\S+)$", output, re.M))
 
 

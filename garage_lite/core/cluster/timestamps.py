@@ -76,7 +76,7 @@ class Timestamps:
         if newest and newest != self._bound:
             self._bound = newest
             now_ms = self._clock.now_us() // 1000
-            await self._replica.apply([_bound_row(newest)], now_ms, None, True)
+            await self._replica.apply([_bound_row(newest)], now_ms, None, True, control=True)
 
 
 def _bound_row(bound: int) -> Update:

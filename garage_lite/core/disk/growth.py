@@ -40,6 +40,17 @@ def adds_tombstones(rows: Iterable[Row], before: Callable[[bytes], bytes | None]
     return added > 0
 
 
+def removed_versions(rows: Iterable[Row]) -> list[bytes]:
+    """Return the keys of the rows that record the removal of an object version."""
+    return [
+        key
+        for key, value in rows
+        if value
+        and key[TABLE_AT] == Table.OBJECT
+        and ObjectVersion.decode(timestamp_of(key), value).removed
+    ]
+
+
 def is_control(rows: Iterable[Row]) -> bool:
     """Return whether the rows change buckets, keys, tokens or settings, and store no data."""
     shared = [key for key, _ in rows if not is_local(key)]

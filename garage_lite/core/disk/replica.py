@@ -8,22 +8,29 @@ writers' view. A decision that a guard makes on the writers' view is therefore f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA, StorageSpace
 from garage_lite.core.disk.footprints import Footprints
-from garage_lite.core.disk.growth import Row, adds_content, adds_tombstones, is_control, is_deletion
+from garage_lite.core.disk.growth import (
+    Row,
+    adds_content,
+    adds_tombstones,
+    is_control,
+    is_deletion,
+    removed_versions,
+)
 from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.range_reads import RangeReads
-from garage_lite.core.errors import CallerError, DiskFull
+from garage_lite.core.errors import CallerError, DiskFull, NodeError
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.metrics import TableMetrics
-from garage_lite.core.table.schema import Change, View, is_catalog
+from garage_lite.core.table.schema import Change, Removal, View, is_catalog
 
 Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
@@ -142,9 +149,21 @@ class Replica:
             space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
         reserve = _CONTROL if control else _DELETION if deletes_only else _NONE
         try:
-            await self._commit(rows, reserve, over_limit)
+            written: Awaitable[object] = self._commit(rows, reserve, over_limit)
+            if is_low and single_node and (removed := removed_versions(rows)):
+                written = asyncio.gather(written, *self._drop(removed, now_ms))
+            await written
         except DiskFull as error:
             raise self._disk_error() from error
+
+    def _drop(self, tombstones: Sequence[bytes], now_ms: int) -> list[asyncio.Future[None]]:
+        """Drop tombstones before they are flushed, or else leave them to their worker."""
+        changes = [Removal(key) for key in tombstones]
+        try:
+            rows = plan_changes(changes, self.latest, now_ms, single_node=True, is_low=True)
+            return [self._commit(rows, _DELETION, False)]
+        except NodeError:
+            return []
 
     def check_limit(self, rows: Sequence[Row]) -> None:
         """Raise DiskFull if the storage limit does not allow these rows."""

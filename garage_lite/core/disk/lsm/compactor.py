@@ -265,7 +265,10 @@ class Compactor:
         if self.error or not self._may_attempt(_MERGE):
             return []
         damaged = {n for n, sstable in self._live_files.opened.items() if sstable.damage}
-        return choose(self._live_files.manifest.sstables, damaged, self._options.fan_in)
+        runs = choose(self._live_files.manifest.sstables, damaged, self._options.fan_in)
+        if self.is_full and sum([one.size for run in runs for one in run]) > self.free_bytes():
+            return []  # Half a merge would keep its inputs, in the room that deletions need.
+        return runs
 
     def _is_late(self) -> bool:
         """Return whether so many flushes wait for a merge that it must precede any rewrite."""

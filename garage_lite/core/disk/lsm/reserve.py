@@ -23,6 +23,7 @@ from garage_lite.core.lsm.wal import PAGE_BYTES
 
 _REWRITE_DIVISOR: Final = 16
 """A merge writes SSTables of up to 1/N of the store. Rewriting one needs that much room."""
+_SSTABLE_ROW_BYTES: Final = 16
 
 
 class Reserve(IntEnum):
@@ -59,6 +60,8 @@ class Admission:
         self._credit = 0
         """What may still be written before the free space is measured again."""
         self._left = self._refused = 0
+        self._estimate = (0, 0)
+        """What the active memtable counted at some time, and the size of its rows then."""
         self._allowance = 4 * self._unit
         self._since_compaction = 0
         self._compaction_after = self._unit
@@ -143,10 +146,16 @@ class Admission:
     def flush_makes_room(self) -> bool:
         """Whether the memtable is worth flushing after a refusal, and certainly fits.
 
-        It usually takes much less there than it counts.
+        Its count includes the rows that have since been replaced or deleted.
         """
-        held = self._memtables.active.bytes
-        return self._unit < held <= self._compactor.free_bytes()
+        active = self._memtables.active
+        if active.bytes <= self._unit:
+            return False
+        if abs(active.bytes - self._estimate[0]) > self._unit // 16:
+            rows = [len(key) + len(value or b"") for key, value in active.rows.items()]
+            self._estimate = active.bytes, sum(rows) + _SSTABLE_ROW_BYTES * len(rows)
+        size = self._estimate[1]
+        return size + size // 8 + self._unit // 4 <= self._compactor.free_bytes()
 
     @property
     def needs_compaction(self) -> bool:

@@ -247,7 +247,7 @@ class _Deletion:
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
             needs_check = wanted.version_id is not None and may_hold_locks(self._bucket)
-            if wanted.condition is not None or (needs_check and not self._avoids_ballots):
+            if wanted.condition is not None or (needs_check and not self._is_short_of_space):
                 conditional.append(self._delete_if(index, wanted, results))
             elif wanted.version_id is not None:
                 named.append((index, wanted))
@@ -316,15 +316,11 @@ class _Deletion:
         return self._tables.single_node or self._is_short_of_space or has_quotas(self._bucket)
 
     @property
-    def _avoids_ballots(self) -> bool:
-        """Whether delete markers, which are never locked, are removed by a plain write.
+    def _is_short_of_space(self) -> bool:
+        """If so, delete markers are removed by a plain write, since they are never locked.
 
         A compare-and-set leaves a row on each replica for a day, which may be as large as a marker.
         """
-        return not self._tables.single_node and self._is_short_of_space
-
-    @property
-    def _is_short_of_space(self) -> bool:
         if self._tables.replica.is_low:
             return True
         refused_us = self._storage.marker_refused_us

@@ -10,6 +10,7 @@ Every change is durable before the response is sent.
 from __future__ import annotations
 
 import asyncio
+import errno
 import hmac
 import json
 import logging
@@ -158,11 +159,19 @@ class Account:
     # --- sessions
 
     async def log_in(self, address: str, agent: str) -> str:
-        """Create a session and return its cookie value. The session is durable on return. Raises
-        OSError."""
+        """Create a session and return its cookie value. Raises OSError.
+
+        The session is durable on return, unless the disk is full. The owner must be able to log in
+        in order to free it.
+        """
         token = self._entropy.token(TOKEN_BYTES)
         self._sessions.begin(token, self._now_s(), address, agent)
-        await self._store()
+        try:
+            await self._store()
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            log.warning("The disk is full, so a restart will end the new console session.")
         return token.hex()
 
     def session(self, cookie: str) -> LoginSession | None:

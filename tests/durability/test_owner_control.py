@@ -1,0 +1,145 @@
+"""Tests that the owner keeps control of real nodes whose disks a key has filled."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+
+import pytest
+
+from tests.cluster.processes import ProcessCluster, is_settled
+from tests.durability.hostile_key import MIB, HostileKey
+from tests.durability.small_disk import fill_up, free_bytes, small_disk
+from tests.process import Key
+from tests.release.nodes import ROOT, TreeNode
+from tests.release.test_rolling_upgrade import extract_release
+
+pytestmark = pytest.mark.timeout(400)
+
+DISK_MIB = 76
+BUCKET = "backups"
+
+
+@contextlib.contextmanager
+def nodes_on_small_disks(tmp_path, count, tree=ROOT, mib=DISK_MIB):
+    with contextlib.ExitStack() as stack:
+        nodes = []
+        for number in range(count):
+            node = TreeNode(stack.enter_context(small_disk(tmp_path / f"disk{number}", mib)), count)
+            node.log, node.tree = tmp_path / f"log{number}", tree
+            stack.callback(node.kill)
+            nodes.append(node)
+        cluster = ProcessCluster(nodes)
+        cluster.start()
+        cluster.until(lambda: all(map(is_settled, nodes)))
+        yield cluster
+
+
+def vault(node) -> Key:
+    output = node.cli("bucket", "vault", BUCKET)
+    return Key(*re.findall(r"^(?:Key ID|Secret key): +(\S+)$", output, re.M))
+
+
+def client(node, key):
+    return contextlib.closing(HostileKey(node.endpoint, key, BUCKET))
+
+
+def restart(cluster):
+    for node in cluster.nodes:
+        node.kill()
+        node.start()
+    others = len(cluster.nodes) - 1
+    cluster.until(lambda: all(node.connections() == others for node in cluster.nodes))
+
+
+def prepare(cluster):
+    """Create what `take_control` revokes, and return the key of a vault."""
+    node = cluster.nodes[0]
+    node.cli("admin-token", "create", "monitoring")
+    node.cli("bucket", "create", "other")
+    node.cli("bucket", "allow", "other", "--read", "--key", "load")
+    node.cli("bucket", "public", "other", "--enable")
+    return vault(node)
+
+
+def take_control(node, key):
+    node.cli("bucket", "set-quotas", BUCKET, "--max-size", "20MB")
+    node.cli("bucket", "deny", "other", "--read", "--key", "load")
+    node.cli("bucket", "public", "other", "--disable")
+    node.cli("admin-token", "delete", "--yes", "monitoring")
+    node.cli("node", "limit", "10G")
+    node.cli("bucket", "remove-preset", BUCKET, "--key", key.access_key)
+    node.cli("key", "delete", "--yes", key.access_key)
+    with client(node, key) as thief:
+        assert thief.put(0).status == 403
+
+
+def free_the_space(cluster):
+    node = cluster.nodes[0]
+    node.cli("bucket", "cleanup-incomplete-uploads", BUCKET, "--older-than", "0s")
+    purge = ["bucket", "purge-writes", BUCKET, "--after", "2020-01-01", "--all-keys", "--yes"]
+    node.cli(*purge, timeout=600)
+    node.cli("bucket", "empty", BUCKET, "--yes", timeout=600)
+    node.cli("meta", "compact", timeout=600)
+    with client(node, vault(node)) as user:
+        deadline = time.monotonic() + 120
+        while (reply := user.put(100_000)).status != 200:
+            assert time.monotonic() < deadline, (reply, node.log_tail())
+            time.sleep(1)
+
+
+@pytest.mark.parametrize(("count", "with_content"), [(1, False), (3, True)])
+def test_the_owner_keeps_control_of_full_disks(tmp_path, count, with_content):
+    with nodes_on_small_disks(tmp_path, count) as cluster:
+        key = prepare(cluster)
+        for node in cluster.nodes:
+            with client(node, key) as thief:
+                thief.begin_upload()
+                if node is cluster.nodes[0]:
+                    thief.fill(with_content=with_content)
+                thief.repeat(lambda thief=thief: thief.put(0))
+            assert set(thief.refusals) == {"ServiceUnavailable"}
+        for node in cluster.nodes:
+            fill_up(node.directory / "another program's file")
+        for _ in range(3):
+            restart(cluster)
+        take_control(cluster.nodes[-1], key)
+        free_the_space(cluster)
+
+
+def test_a_disk_that_the_last_release_filled_recovers(tmp_path):
+    """That release let delete markers use up the space for deletions."""
+    with nodes_on_small_disks(tmp_path, 1, extract_release("ee5fa55e", tmp_path)) as cluster:
+        (node,), key = cluster.nodes, prepare(cluster)
+        with client(node, key) as thief:
+            thief.fill(with_content=True)
+        restart(cluster)
+        with pytest.raises(AssertionError, match="disk full"):
+            node.cli("key", "delete", "--yes", key.access_key)
+        node.tree = ROOT
+        restart(cluster)
+        take_control(node, key)
+        free_the_space(cluster)
+
+
+@pytest.mark.parametrize("with_content", [True, False])
+@pytest.mark.parametrize(
+    ("command", "refusal"),
+    [
+        (["bucket", "set-quotas", BUCKET, "--max-size", "10MB"], "QuotaExceeded"),
+        (["node", "limit", "10MB"], "ServiceUnavailable"),
+    ],
+    ids=["quota", "limit"],
+)
+def test_a_key_cannot_fill_the_disk_beyond(tmp_path, command, refusal, with_content):
+    with nodes_on_small_disks(tmp_path, 1, mib=200) as cluster:
+        (node,), key = cluster.nodes, prepare(cluster)
+        node.cli(*command)
+        with client(node, key) as thief:
+            thief.fill(with_content=with_content)
+        assert set(thief.refusals) == {refusal}
+        node.cli("meta", "compact")
+        log_bytes = 4 * 16 * MIB
+        assert 200 * MIB - free_bytes(node.directory) < log_bytes + 12_000_000
+        free_the_space(cluster)
