@@ -12,7 +12,7 @@ Compaction handles the rest, one pack at a time:
 
 A record is moved by changing its location in the index after the copy is synced, unless the block
 was deleted or replaced meanwhile. A record that the disk cannot read is reported for repair, and
-ends step 2. Replacing or deleting its block requests the next compaction.
+step 2 fails there until its block is replaced or deleted.
 
 The index may have lost rows without any sign of damage, so it never decides alone that a record is
 garbage. The headers in each gap are read first, and a block that is still needed is moved.
@@ -310,11 +310,11 @@ class PackCompaction:
                 if is_small(end, live.count, self._packs.appender.pack_bytes):
                     self.small[pack] = directory
                 return
-        limit: int | None = last + 1 if end else 0
+        limit = last + 1 if end else 0
         while limit and not self._must_stop(pack):
             limit = await self._move_tail(pack, limit, directory)
             yield
-        if limit == 0 and not self._must_stop(pack):
+        if not self._must_stop(pack):
             await self._packs.run(partial(self._io.remove, pack))
             await self._index.write([Removal(state_row(pack)), Removal(garbage_row(pack))])
 
@@ -330,16 +330,9 @@ class PackCompaction:
                 block, at = record
                 current = self._index.location(block)
                 if current is not None and current[:2] == at[:2]:
-                    is_safe = await self._move([Record(block, current)], directory)
+                    await self._move([Record(block, current)], directory)
                 elif current is None and self.is_needed(block):
-                    is_safe = await self._adopt(record, directory)
-                else:
-                    continue
-                if not is_safe:
-                    raise StorageFailed(
-                        f"pack {pack.hex()} is kept, because its damaged block {block.hex()} is"
-                        " in use"
-                    )
+                    await self._adopt(record, directory)
             if left:
                 yield
 
@@ -363,8 +356,8 @@ class PackCompaction:
                         return found
         return found
 
-    async def _adopt(self, record: Record, directory: BlockDirectory) -> bool:
-        """Store the block of an unindexed record again. Return False if it is damaged."""
+    async def _adopt(self, record: Record, directory: BlockDirectory) -> None:
+        """Store the block of an unindexed record again. Raises StorageFailed if it is damaged."""
 
         def verify() -> Finding:
             path = self._io.path_of(record.location.pack)
@@ -372,23 +365,19 @@ class PackCompaction:
                 return verify_record(file, record, zstandard.ZstdDecompressor()).finding
 
         if await self._packs.run(verify) is Finding.NOTHING:
-            return True  # its hole was punched before the block came into use again
+            return  # its hole was punched before the block came into use again
         (read,) = await self._packs.run(partial(self._read, [record]))
         if read.stored is None or not read.is_good:
-            return False
+            raise StorageFailed(f"block {record.block.hex()} is damaged; its pack is kept")
         log.warning("Block %s was missing from the index; it is kept.", record.block.hex())
         with PackWrite(self._packs) as write:
             await write.copy(directory, [(record.block, read.stored)])
             await self._index.write(write.rows())
-        return True
 
     # --- moving
 
-    async def _move_tail(self, pack: bytes, limit: int, directory: BlockDirectory) -> int | None:
-        """Move the last records that begin before `limit`, and return the next limit.
-
-        Return None if one of them has to stay.
-        """
+    async def _move_tail(self, pack: bytes, limit: int, directory: BlockDirectory) -> int:
+        """Move the last records that begin before `limit`, and return the next limit."""
         free = await self._packs.run(partial(self._workspaces[directory].make_room, STEP_BYTES))
         start = max(limit - max(min(STEP_BYTES, free // 4), PAGE_BYTES), 0)
         tail: deque[Record] = deque(maxlen=ROWS_MAX)
@@ -396,8 +385,7 @@ class PackCompaction:
             tail.extend(records)
         if not tail:
             return start
-        if not await self._move(tail, directory):
-            return None
+        await self._move(tail, directory)
         limit = tail[0].location.offset
         if not self._must_stop(pack):
             # btrfs would need a new page to cut inside one.
@@ -405,31 +393,28 @@ class PackCompaction:
             await self._packs.run(partial(self._io.truncate, pack, end))
         return limit
 
-    async def _move(self, records: Sequence[Record], directory: BlockDirectory) -> bool:
-        """Move records, even corrupt ones. Return False, having moved none, if the disk cannot
-        read one reliably."""
+    async def _move(self, records: Sequence[Record], directory: BlockDirectory) -> None:
+        """Move records, even corrupt ones, but none if the disk cannot read one of them."""
         read = await self._packs.run(partial(self._read, records))
-        if not all([await self._may_move(each) for each in read if not each.is_good]):
-            return False
+        for each in read:
+            if each.error is not None:
+                await self._note_unreadable(each.record.block, each.error)
+            elif each.stored is not None and not each.is_good:
+                await self._quarantine_or_fail(each.record)
+        for each in read:
+            if each.error is not None:
+                raise StorageFailed(f"{each.error.message}; its pack is kept")
         await self._drop([each.record for each in read if each.stored is None])
         found = [(each.record, each.stored) for each in read if each.stored is not None]
         await move_records(self._packs, directory, found)
         self.moved_bytes += sum(stored.size for _, stored in found)
-        return True
 
-    async def _may_move(self, read: _Read) -> bool:
-        """Report a bad record for repair. Bytes that were read wrongly must not replace it."""
-        block, at = read.record
-        if read.error is not None:
-            await self._note_unreadable(block, read.error)
-            return False
-        if read.stored is None:
-            return True
-        await self._quarantine(self._io.copy_of(read.record))
-        current = self._index.location(block)
-        if current is not None and current[:2] == at[:2] and not current.quarantined:
-            raise StorageFailed(f"block {block.hex()} returns different data on each read")
-        return True
+    async def _quarantine_or_fail(self, record: Record) -> None:
+        """Make sure that bytes that were read wrongly do not replace a good record."""
+        await self._quarantine(self._io.copy_of(record))
+        current = self._index.location(record.block)
+        if current is not None and current[:2] == record.location[:2] and not current.quarantined:
+            raise StorageFailed(f"block {record.block.hex()} returns different data on each read")
 
     def _read(self, records: Sequence[Record]) -> list[_Read]:
         """Read records, even corrupt ones. Blocks."""

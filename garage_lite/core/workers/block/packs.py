@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.pack_index import garbage_row
 from garage_lite.core.block.resync import resync_rows
 from garage_lite.core.block.space import SHORT_SECONDS
 from garage_lite.core.cluster.block.local import BlockStore
@@ -37,6 +38,8 @@ FULL_RETRY_US_MAX: Final = 20_000_000
 class _Retry(NamedTuple):
     at_us: int
     wait_us: int
+    request: bytes | None
+    """The pack's request at the failure. A deletion or a repair changes it, and ends the wait."""
 
 
 class PackWorker:
@@ -91,8 +94,7 @@ class PackWorker:
         self._note_refusals()
         failure: NodeError | None = None
         async for pack, steps in self._compactions():
-            retry = self._retries.get(pack)
-            if retry is not None and self._store.clock.monotonic_us() < retry.at_us:
+            if self._must_wait(pack):
                 continue
             try:
                 async for _ in steps:
@@ -151,7 +153,14 @@ class PackWorker:
         last = self._retries.get(pack)
         most_us = FULL_RETRY_US_MAX if isinstance(error, DiskFull) else RETRY_US_MAX
         wait_us = 0 if last is None else min(max(2 * last.wait_us, RETRY_US_MIN), most_us)
-        self._retries[pack] = _Retry(self._store.clock.monotonic_us() + wait_us, wait_us)
+        at_us = self._store.clock.monotonic_us() + wait_us
+        self._retries[pack] = _Retry(at_us, wait_us, self._blocks.index.latest(garbage_row(pack)))
+
+    def _must_wait(self, pack: bytes) -> bool:
+        retry = self._retries.get(pack)
+        if retry is None or self._store.clock.monotonic_us() >= retry.at_us:
+            return False
+        return retry.request == self._blocks.index.latest(garbage_row(pack))
 
     async def wait(self) -> None:
         await asyncio.sleep(POLL_SECONDS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 
 import pytest
@@ -131,7 +132,11 @@ def test_a_record_on_a_bad_sector_stays_until_it_is_not_needed(ending):
         hurt, others = KEPT[2], KEPT[:2] + KEPT[3:]
         position = node.position(named(hurt))
         node.disk.spoil(*position)
-        await settle(worker)
+        with pytest.raises(StorageFailed, match=r"can't be read.*its pack is kept"):
+            await finish(worker)
+        for _ in range(3):  # the first retries come at once
+            with contextlib.suppress(StorageFailed):
+                await finish(worker)
         assert node.store.entry(named(hurt)) is not None
         assert node.position(named(hurt)) == position and old in packs(node)
         await check(node, others)
