@@ -197,6 +197,13 @@ async def test_a_full_queue_counts_what_it_drops(w, monkeypatch, caplog):
     assert caplog.text.count("its queue is full") == 1
 
 
+async def test_events_do_not_fill_a_nearly_full_node(w, monkeypatch):
+    monkeypatch.setattr(notifications, "SHORT_QUEUE_MAX", 2)
+    monkeypatch.setattr(type(w.tables.replica), "is_nearly_full", True)
+    await w.objects.delete_many(w.settings, [DeleteKey(b"%d" % n) for n in range(5)])
+    assert (len(w.queued()), w.storage.events.state().dropped) == (2, 3)
+
+
 async def test_a_full_disk_does_not_prevent_deletions(w, monkeypatch):
     await w.fill("a")
     write = w.tables.rows.write_computed

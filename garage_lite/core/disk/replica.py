@@ -186,6 +186,11 @@ class Replica:
         """Whether little room is left for rows, on the disk or under the storage limit."""
         return self._store.admission.is_low or (self.space is not None and self.space.is_near_limit)
 
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether the disk has little room left for rows, or the storage limit is reached."""
+        return self._store.admission.is_low or (self.space is not None and self.space.is_at_limit)
+
     def _disk_error(self) -> DiskFull:
         cause = NO_ROOM_FOR_METADATA
         return DiskFull(cause) if self.space is None else self.space.disk_error(cause)

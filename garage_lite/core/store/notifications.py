@@ -31,6 +31,8 @@ ORIGIN: Final[ContextVar[Origin]] = ContextVar("origin", default=Origin())  # no
 """The S3 request that the current task serves. It is set only for buckets that have rules."""
 RECORD_EVENTS: Final = 128
 """Events added or removed per WAL record."""
+SHORT_QUEUE_MAX: Final = 1000
+"""The length of a queue on a node that is nearly full. No quota counts events."""
 _WARNING_INTERVAL_US: Final = 60_000_000
 
 
@@ -106,10 +108,13 @@ class EventQueues:
         )
 
     async def _store(self, events: Sequence[tuple[str, Event]]) -> None:
+        length_max = NOTIFICATION_QUEUE_MAX
+        if self._tables.replica.is_nearly_full:
+            length_max = min(length_max, SHORT_QUEUE_MAX)
         for at in range(0, len(events), RECORD_EVENTS):
             batch = events[at : at + RECORD_EVENTS]
             try:
-                await self._append(batch, NOTIFICATION_QUEUE_MAX)
+                await self._append(batch, length_max)
             except DiskFull:
                 await self._append(batch, 0)
             self.added.set()

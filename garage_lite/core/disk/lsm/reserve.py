@@ -137,6 +137,7 @@ class Admission:
             self._compactor.reclaimer.check_soon()
         if left > 4 * self._unit and not self._compactor.disk_full:
             self._allowance, self._compaction_after = 4 * self._unit, self._unit
+            self._since_compaction = 0
 
     def _unflushed(self) -> int:
         frozen = self._memtables.frozen

@@ -221,6 +221,9 @@ class TombstoneGcWorker:
         return bool(self._tables.durable().with_prefix(undecided_row(object_prefix_of(key)), 1))
 
     async def wait(self) -> None:
+        if not self._tables.single_node:
+            await asyncio.sleep(POLL_SECONDS)
+            return
         for _ in range(int(POLL_SECONDS / LOW_POLL_SECONDS)):
             await asyncio.sleep(LOW_POLL_SECONDS)
             if self._is_early:

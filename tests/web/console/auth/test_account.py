@@ -61,6 +61,16 @@ async def test_sessions_are_kept_as_hashes_and_end() -> None:
     assert again.session(cookie) is None and box.account().session(cookie) is None
 
 
+async def test_the_owner_can_log_in_on_a_full_disk() -> None:
+    box = Box()
+    account = box.account()
+    await account.claim("a long password")
+    box.files.capacity = box.files.used_bytes()
+    cookie = await account.log_in("10.0.0.1", "Firefox")
+    assert account.session(cookie) is not None and box.account().session(cookie) is None
+    assert await box.account().is_password("a long password")
+
+
 async def test_a_reset_makes_the_next_one_set_a_password() -> None:
     box = Box()
     account = box.account()
