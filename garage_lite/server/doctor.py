@@ -258,7 +258,8 @@ def _check_contents(
     now_us = offline_node.clock.now_us()
     checked = check_rows(found, place_of_block, now_us, findings, add, has_peers=has_peers)
     if history is None and any(touches(*each, Table.NODE) for each in lost_ranges):
-        findings.damage(LAYOUT_CHECK, found.directory, "the cluster layout is lost")
+        text = "the cluster layout is lost, so a node without peers needs its role again"
+        findings.damage(LAYOUT_CHECK, found.directory, text)
     result.lost = _describe_losses(found, lost_ranges, checked)
     result.unreadable, result.unreadable_count = checked.unreadable, checked.unreadable_count
     result.facts = {

@@ -54,6 +54,7 @@ from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table import doctor
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.table.tombstones import is_tombstone_row, row_of
 
 BUCKET = BucketId(b"B" * 32)
 BUCKET_ROW = catalog_row(Table.BUCKET, BUCKET)
@@ -326,6 +327,12 @@ def test_the_indexes_of_old_versions_and_of_the_resync_queue_are_rebuilt() -> No
     due, entry = resync_rows(BlockHash(b"x" * 32), 77, 3)
     found = corrections(sound_rows() | history | dict([entry]), has_peers=True)
     assert found == dict([due, entry, (deep_version_row(max(history)), b"\x01")])
+
+
+def test_all_tombstones_and_nothing_else_are_queued_again() -> None:
+    queued = [row_of(key) for key, _ in doctor.tombstone_queue_rows(DictRows(sound_rows()), NOW_US)]
+    assert [key[0] for key in queued] == [Table.UPLOAD, Table.PART, Table.PENDING]
+    assert all(is_tombstone_row(key, sound_rows()[key]) for key in queued)
 
 
 def test_a_lost_bucket_gets_its_row_and_a_name_back() -> None:
