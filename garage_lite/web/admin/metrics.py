@@ -375,7 +375,8 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
 def _parity(page: Exposition, status: MetadataStatus) -> None:
     info = "Damaged metadata files that were repaired"
     page.number("garage_lite_metadata_repairs", info, status.repairs)
-    page.gauge("garage_lite_parity_bytes", "Size of the live segments' parity", status.parity_bytes)
+    info = "Size of the live segments' parity"
+    page.gauge("garage_lite_parity_bytes", info, status.parity_bytes)
     info = "Live segments without parity"
     page.gauge("garage_lite_segments_without_parity", info, status.sstables_without_parity)
 
