@@ -9,7 +9,6 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     settings        cluster-wide settings
     share_links     tokens with which anyone can download one object
     notifications   this node's durable queues of event notifications
-    quotas          admits writes to buckets that have a quota
     copy            CopyObject and UploadPartCopy
     purge_plan      which writes a purge removes
     restore_plan    what a restore to an earlier time does to each key

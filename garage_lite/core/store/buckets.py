@@ -82,7 +82,7 @@ from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.store.catalog.versioning import make_versioning_permanent, set_versioning
 from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.quotas import read_counters
+from garage_lite.core.store.objects.quotas import read_counters
 from garage_lite.core.table.schema import Update, View
 from garage_lite.core.wire.features import Feature
 

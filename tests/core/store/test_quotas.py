@@ -14,10 +14,10 @@ from garage_lite.core.disk.footprints import Footprints
 from garage_lite.core.errors import QuotaExceeded, Unavailable
 from garage_lite.core.model import quotas as rules
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.store import quotas
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.objects import quotas
 from garage_lite.core.store.objects.delete import DeleteKey
 from tests.core.store.world import Bytes, World, pattern
 

@@ -49,7 +49,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
-from garage_lite.core.store.quotas import Quotas
+from garage_lite.core.store.objects.quotas import Quotas
 from garage_lite.core.table.preconditions import bucket_exists
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed

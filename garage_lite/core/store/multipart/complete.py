@@ -78,9 +78,9 @@ from garage_lite.core.store.objects.commit import (
     placeholder_timestamp,
     versioning_preconditions,
 )
+from garage_lite.core.store.objects.quotas import read_counters
 from garage_lite.core.store.objects.requests import Origin, WriteCondition
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.store.quotas import read_counters
 from garage_lite.core.table.preconditions import (
     Precondition,
     PreconditionKind,

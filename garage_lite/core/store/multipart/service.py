@@ -62,6 +62,7 @@ from garage_lite.core.store.multipart.listing import (
 from garage_lite.core.store.multipart.part_copy import SharedRange
 from garage_lite.core.store.objects.checksums import MD5, is_combinable
 from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING
+from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.core.store.objects.sse_c import (
     CustomerKey,
@@ -72,7 +73,6 @@ from garage_lite.core.store.objects.sse_c import (
 )
 from garage_lite.core.store.objects.sse_s3 import begin_encryption, content_key, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, bucket_exists
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions

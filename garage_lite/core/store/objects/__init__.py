@@ -5,6 +5,7 @@ requests        request bodies and conditional headers
 commit          finding the current version and committing a new one
 delete          batched deletion of keys and versions
 delete_events   the notification events of deletions
+quotas          admits writes to buckets that have a quota
 attributes      mutable attributes of a version, such as tags
 lock/           enforcement of Object Lock
 writer          writing a byte stream as blocks

@@ -12,7 +12,7 @@ Readers see only durable rows. A version is committed in one of two ways:
 A write keeps its place in the order of its key. Readers may have seen it as soon as one replica
 has it, so with a later timestamp it would take effect twice.
 
-core/store/quotas.py admits a write to a bucket that has a quota.
+core/store/objects/quotas.py admits a write to a bucket that has a quota.
 """
 
 from __future__ import annotations
@@ -54,9 +54,9 @@ from garage_lite.core.model.vault import with_written
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
+from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage, WriteFunction
-from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.cas import CasFunction, rewritten_timestamp
 from garage_lite.core.table.preconditions import (
     Checks,

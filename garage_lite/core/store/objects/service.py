@@ -44,6 +44,7 @@ from garage_lite.core.store.objects.delete import (
 )
 from garage_lite.core.store.objects.delete_events import deletion_events
 from garage_lite.core.store.objects.lock import changes as object_lock
+from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.reader import (
     ByteStream,
     PartAtOffset,
@@ -61,7 +62,6 @@ from garage_lite.core.store.objects.sse_c import (
 )
 from garage_lite.core.store.objects.sse_s3 import begin_encryption, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.store.quotas import Reservation
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 

@@ -76,8 +76,8 @@ from garage_lite.core.store.objects.hashing import (
     hash_serially,
 )
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.objects.quotas import Quotas
 from garage_lite.core.store.objects.sse_c import SseCipher
-from garage_lite.core.store.quotas import Quotas
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
