@@ -155,7 +155,7 @@ def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
         )
     if job["failed"]:
         restore = command("bucket", "restore", name, "--to", job["after"])
-        print(f"\nTo make the earlier versions current beside the locked ones, run:\n  {restore}")
+        print(f"\nTo make the earlier versions current beside those that stay, run:\n  {restore}")
     if job["state"] != "finished":
         return
     if not any(job[kind]["objects"] for kind in ("versions", "deleteMarkers", "uploads")):
@@ -178,7 +178,8 @@ def _time(option: str, text: str) -> str:
 
 async def _wait(api: Api, listing: str, job: Job, progress: Callable[[Job], str]) -> Job:
     """Show a job's warnings, and its progress until it ends. Return its final state."""
-    for warning in job["warnings"]:
+    first = job["warnings"]
+    for warning in first:
         print_warning(warning["message"])
     sys.stdout.flush()
     line, pause = ProgressLine(), 0.02
@@ -190,6 +191,8 @@ async def _wait(api: Api, listing: str, job: Job, progress: Callable[[Job], str]
             job = await _refresh(api, listing, job)
     finally:
         line.clear()
+    for warning in job["warnings"][len(first) :]:
+        print_warning(warning["message"])
     return job
 
 
@@ -234,6 +237,6 @@ def _check_outcome(job: Job, noun: str, verb: str) -> None:
     """Raise CommandFailed if the job did not do all that it was asked to."""
     if job["state"] != "finished":
         reason = job["error"] or "It was canceled."
-        raise CommandFailed(f"The job stopped before it had examined every key. {reason}")
+        raise CommandFailed(f"The job did not finish. {reason}")
     if job["failed"] and not job["preview"]:
         raise CommandFailed(f"{format_count(job['failed'], noun)} could not be {verb}.")

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.store.restore_plan import CLOCK_TOLERANCE_MS
 
 
 class PurgeScope(NamedTuple):
@@ -19,6 +20,11 @@ class PurgeScope(NamedTuple):
 
     def covers_time(self, at_ms: int) -> bool:
         return self.after_ms < at_ms and (self.before_ms is None or at_ms <= self.before_ms)
+
+    def is_doubtful(self, at_ms: int, now_ms: int) -> bool:
+        """Return whether a write is dated in the future, so that it may precede the period, and the
+        owner has not named an end that includes it."""
+        return self.before_ms is None and at_ms > now_ms + CLOCK_TOLERANCE_MS
 
     def covers_writer(self, writer: str | None) -> bool:
         return self.writer is None or writer == self.writer

@@ -16,8 +16,9 @@ from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, writer_of
 from garage_lite.core.model.policy import PUBLIC_READ
+from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.text.plurals import format_count
@@ -25,6 +26,8 @@ from garage_lite.core.text.plurals import format_count
 RESTORED_FROM: Final = "restored-from"
 """An attribute of a restored version whose ETag differs from its source's: the source's
 timestamp."""
+CLOCK_TOLERANCE_MS: Final = 60_000
+"""The clocks of healthy nodes differ by less."""
 
 
 class RestorePoint(NamedTuple):
@@ -51,6 +54,22 @@ class RestoreAction(Enum):
 class RestoreWarning(NamedTuple):
     code: str
     message: str
+
+
+CLOCK_WARNING: Final = RestoreWarning(
+    "clock",
+    "Some current versions are dated before that time by a clock that was behind, so they may have"
+    " been written after it. They stay. Check their dates, and choose an earlier time if needed.",
+)
+
+
+def may_be_later(entry: VersionEntry, than_ms: int) -> bool:
+    """Return whether a client's current version is dated up to that time by a clock that was
+    behind. Its timestamp shows that, because a timestamp never goes back."""
+    if not entry.is_latest or entry.mtime_ms > than_ms or writer_of(entry.attributes) is None:
+        return False
+    stamp = timestamp_from_text(entry.version_id)
+    return stamp is not None and stamp.clock // 1000 > entry.mtime_ms + CLOCK_TOLERANCE_MS
 
 
 class HistoryReader:

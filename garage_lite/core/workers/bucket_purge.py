@@ -23,7 +23,12 @@ from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.purge_plan import PurgeScope, check_purge_versioning, check_scope
-from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
+from garage_lite.core.store.restore_plan import (
+    CLOCK_WARNING,
+    RestorePoint,
+    may_be_later,
+    warnings_for,
+)
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
@@ -37,6 +42,14 @@ WRITERS_MAX: Final = 50
 """Maximum access keys that a report lists."""
 _ATTEMPTS: Final = 30
 """A full disk may need a minute to release what the previous steps have removed."""
+_FUTURE: Final = (
+    "The version is dated in the future, so it may have been written before that time. To remove"
+    " it, give an end of the period that is later than its date."
+)
+_UNKNOWN_KEY: Final = (
+    "No access key has that id, and no version in the bucket was written with it. Give the whole"
+    " id, not a name or the start of an id."
+)
 
 
 class PurgeJob(BucketJob):
@@ -58,6 +71,7 @@ class PurgeJob(BucketJob):
         self.versions, self.markers, self.uploads = KeyTally(), KeyTally(), KeyTally()
         self.writers: dict[str | None, KeyTally] = {}
         """All writes of the period by access key, including those that the job leaves alone."""
+        self._is_key_known = scope.writer is None or services.catalog.has_had_key(scope.writer)
         self._has_uploads = True
         self._upload_marker: UploadListMarker | None = None
         self._marker = START
@@ -125,6 +139,9 @@ class PurgeJob(BucketJob):
         )
         recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
         chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
+        now_ms = self._services.clock.now_us() // 1000
+        doubtful = [one for one in chosen if self.scope.is_doubtful(one.mtime_ms, now_ms)]
+        chosen = [one for one in chosen if not self.scope.is_doubtful(one.mtime_ms, now_ms)]
         for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
             if refusal is not None:
                 self._add_failure(entry.key, refusal)
@@ -132,11 +149,23 @@ class PurgeJob(BucketJob):
                 (self.markers if entry.is_marker else self.versions).add(entry.key, entry.size)
         for entry in recent:
             self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
+        for entry in doubtful:
+            self._add_failure(entry.key, _FUTURE)
+        self._note_earlier_writes(page.entries)
         self.examined += len(page.entries)
         if page.next is None:
+            if not (self._is_key_known or self.uploads.count):
+                return self._end(JobState.FAILED, _UNKNOWN_KEY)
             return self._end(JobState.FINISHED)
         self._marker, self._page = page.next, None
         return BUSY
+
+    def _note_earlier_writes(self, entries: Sequence[VersionEntry]) -> None:
+        for entry in entries:
+            if self.scope.covers_writer(writer_of(entry.attributes)):
+                self._is_key_known = True
+                if may_be_later(entry, self.scope.after_ms) and CLOCK_WARNING not in self.warnings:
+                    self.warnings.append(CLOCK_WARNING)
 
     async def _remove(self, bucket: Bucket, entries: Sequence[VersionEntry]) -> list[str | None]:
         """Return for each version why it stays, or None."""

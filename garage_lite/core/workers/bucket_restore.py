@@ -15,6 +15,7 @@ from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.restore_plan import (
+    CLOCK_WARNING,
     HistoryReader,
     KeyHistory,
     RestoreAction,
@@ -23,6 +24,7 @@ from garage_lite.core.store.restore_plan import (
     check_point,
     check_versioning,
     is_equivalent,
+    may_be_later,
     warnings_for,
 )
 from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
@@ -100,6 +102,8 @@ class RestoreJob(BucketJob):
         """Restore one key, or report why not. Raises the errors that would recur for every key."""
         current, then = history
         action = action_for(history)
+        if may_be_later(current, self.point.to_ms) and CLOCK_WARNING not in self.warnings:
+            self.warnings.append(CLOCK_WARNING)
         if action is not RestoreAction.KEEP:
             await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
         bucket = self._services.catalog.bucket_by_id(self.bucket)

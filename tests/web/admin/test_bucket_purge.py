@@ -180,3 +180,40 @@ async def test_the_preview_knows_the_lock_that_a_vault_derives(lone, mode, remov
     bucket.moment(2 * 86_400_000)  # The version's own retention ends.
     preview, job = await bucket.preview(then), await bucket.purge(then, accessKeyId="k")
     assert counts(preview) == counts(job) == (removed, 0, 1 - removed)
+
+
+async def test_a_version_that_is_dated_in_the_future_stays_until_the_period_includes_it(bucket):
+    clock = bucket.lone.disk.clock
+    clock.us += 1_800_000_000
+    await bucket.write("k", b"written while the clock was ahead")
+    later = bucket.moment()
+    clock.us -= 1_800_000_000
+    then = bucket.moment()
+    job = await bucket.purge(then, accessKeyId="k")
+    assert counts(job) == (0, 0, 1) and "in the future" in job["failures"][0]["reason"]
+    assert counts(await bucket.purge(then, accessKeyId="k", before=later)) == (1, 0, 0)
+
+
+async def test_a_write_that_was_dated_by_a_slow_clock_raises_a_warning(bucket):
+    clock = bucket.lone.disk.clock
+    await bucket.write("k", b"file", b"good")
+    then = bucket.moment()
+    assert (await bucket.preview(then))["warnings"] == []
+    clock.us -= 600_000_000
+    await bucket.write("k", b"file")
+    clock.us += 600_000_000
+    for job in (await bucket.purge(then, accessKeyId="k"), await bucket.restore(then)):
+        assert [each["code"] for each in job["warnings"]] == ["clock"]
+    assert len(await bucket.versions()) == 2
+
+
+async def test_a_key_that_never_existed_is_an_error(bucket):
+    key = (await bucket.do("CreateKey", {"name": "laptop"}))["accessKeyId"]
+    then = bucket.moment()
+    await bucket.write(key, b"junk")
+    await bucket.do("DeleteKey", {"id": key})
+    for wrong in ("laptop", key[:12], key + "0"):
+        job = await bucket.purge(then, accessKeyId=wrong)
+        assert job["state"] == "failed" and "whole id" in job["error"]
+    assert counts(await bucket.purge(then, accessKeyId=key)) == (1, 0, 0)
+    assert counts(await bucket.purge(then, accessKeyId=key)) == (0, 0, 0)

@@ -176,6 +176,10 @@ class CatalogCache:
         key = self._keys.get(access_key_id)
         return None if key is None or key.deleted else key
 
+    def has_had_key(self, access_key_id: str) -> bool:
+        """Return whether the key exists, or its deletion is still on record."""
+        return access_key_id in self._keys
+
     def buckets(self) -> list[Bucket]:
         """Return all buckets, sorted by id."""
         alive = (bucket for bucket in self._buckets.values() if not bucket.deleted)

@@ -77,7 +77,7 @@ function Report({ job }) {
   const tally = (title, found) => html`<${Keys} title=${title} names=${found.examples} total=${found.objects} />`;
   return html`
     <h3>${scopeText(job)}</h3>
-    <${JobWarnings} job=${job} texts=${{ lifecycle: t("purge.warn_lifecycle"), versioning: t("rewind.warn_versioning") }} />
+    <${JobWarnings} job=${job} texts=${{ lifecycle: t("purge.warn_lifecycle"), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock") }} />
     <p role="status">${states[job.state]}</p>
     ${job.state === "running" && html`<progress class="bar" aria-label=${t("purge.title")}></progress>`}
     ${tally(t("purge.versions", counts(job.versions)), job.versions)}

@@ -77,7 +77,7 @@ function Report({ job }) {
     canceled: t("rewind.canceled"),
     failed: t("rewind.failed", { why: job.error }),
   };
-  const warnings = { lifecycle: t("rewind.warn_lifecycle"), versioning: t("rewind.warn_versioning") };
+  const warnings = { lifecycle: t("rewind.warn_lifecycle"), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock") };
   return html`
     <h3>${job.prefix ? t("rewind.prefix_at", { when, prefix: sanitizeName(job.prefix) }) : t("rewind.bucket_at", { when })}</h3>
     <${JobWarnings} job=${job} texts=${warnings} />
