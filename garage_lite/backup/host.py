@@ -52,6 +52,10 @@ class Host:
         """Take the lock that a running node holds. Raises DataDirError."""
         return locked(directory, to_write=False)
 
+    def temporary_directory(self) -> str:
+        """Return a place for large temporary files. /tmp is often in memory."""
+        return os.environ.get("TMPDIR") or "/var/tmp"
+
     def resolve(self, path: str) -> str:
         """Return the absolute path without symbolic links."""
         return os.path.realpath(path)

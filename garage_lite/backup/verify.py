@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import os
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -84,7 +83,7 @@ def _unsound_objects(host: Host, folder: Folder, generation: Generation) -> list
 
     The metadata is read from a temporary copy, because its files are memory-mapped.
     """
-    parent = os.environ.get("TMPDIR") or "/var/tmp"
+    parent = host.temporary_directory()
     directory = f"{parent}/garage-lite-verify-{host.entropy.token(8).hex()}"
     with contextlib.ExitStack() as stack:
         try:
