@@ -102,7 +102,7 @@ class AgreedTime:
             times = [time_ms for _, time_ms in await asyncio.gather(*asked) if time_ms is not None]
             self._lead_ms = max(self._lead_ms, min(times, default=0) - self._elapsed_ms())
             self._has_unreported_step = bool(asked) and not times
-        return max(self.latest_ms(), running.end_ms)
+        return max(self.latest_ms(), running.reached_ms)
 
     def end_of(self, since_ms: int, period_ms: int) -> int:
         """Return the earliest time at which a period ends, without asking other nodes."""

@@ -28,6 +28,7 @@ from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     LockMode,
     default_retention,
+    is_lock_enabled,
     with_lock,
 )
 from garage_lite.core.model.object_lock.retention import Retention, check_change
@@ -91,6 +92,8 @@ def with_default_retention(
 ) -> Bucket:
     """Return the bucket with Object Lock and this default retention. None ends a vault."""
     old, documents = default_retention(bucket), bucket.documents
+    if is_lock_enabled(bucket) and default == old:
+        return with_vault_recorded(bucket, stamp)  # Its timestamp tells when it last changed.
     promised_ms = _compliance_ms(old)
     if _compliance_ms(default) < promised_ms and is_vault(bucket):
         former = _with_former(documents.get(_FORMER) or [], promised_ms, now_ms)
@@ -121,6 +124,12 @@ def with_written(version: ObjectVersion, now_ms: int) -> ObjectVersion:
 
 def written_ms(version: ObjectVersion) -> int:
     return int(version.attributes.get(_WRITTEN) or version.mtime_ms)
+
+
+def noncurrent_since_ms(version: ObjectVersion, successor: ObjectVersion) -> int:
+    """Return when a version was replaced. That was not before it was written, whatever the clock
+    showed that wrote its successor."""
+    return max(written_ms(successor), int(version.attributes.get(_WRITTEN) or 0))
 
 
 def strongest(retentions: list[Retention], now_ms: int) -> Retention | None:
@@ -158,6 +167,21 @@ def check_default(bucket: Bucket, default: DefaultRetention | None) -> None:
             "The default retention can't be longer than the maximum retention. In days, they would"
             f" be {default.period_ms // DAY_MS} and {days}."
         )
+
+
+def check_default_by_key(bucket: Bucket, default: DefaultRetention | None) -> None:
+    """Raise AccessDenied if an access key may not set this default retention.
+
+    A vault's days are also its maximum retention, and its mode decides whether the administrator
+    can remove what a key wrote.
+    """
+    if is_vault(bucket) and default != default_retention(bucket):
+        raise AccessDenied(
+            "Access Denied. An access key can't change the days or the mode of a vault, or end it."
+            " See `garage-lite bucket object-lock`."
+        )
+    if default is not None:
+        check_max_retention(bucket, default.period_ms)
 
 
 def check_max_retention(bucket: Bucket, period_ms: int) -> None:

@@ -55,6 +55,7 @@ from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.model.vault import (
     MAX_RETENTION,
     check_default,
+    check_default_by_key,
     with_default_retention,
     with_vault_recorded,
 )
@@ -427,25 +428,34 @@ class Buckets:
         """
         await set_versioning(self._tables, self._replicas, bucket_id, state)
 
-    async def set_object_lock(self, bucket_id: BucketId, default: DefaultRetention | None) -> None:
+    async def set_object_lock(
+        self, bucket_id: BucketId, default: DefaultRetention | None, *, by_key: bool = False
+    ) -> None:
         """Enable Object Lock and versioning for good, and set or remove the default retention.
 
         Existing versions are not changed. Raises NotAllowedHere if a node is too old or the
         cluster is not in the consistent mode. Raises Unavailable, naming the node, if the lock is
         not enabled yet and a replica does not take part. Raises InvalidRetentionPeriod if the
-        default exceeds the bucket's maximum.
+        default exceeds the bucket's maximum. With `by_key`, raises AccessDenied for a change that
+        only the administrator may make.
         """
+
+        def check(bucket: Bucket) -> None:
+            if by_key:
+                check_default_by_key(bucket, default)
+            check_default(bucket, default)
+
         self._require_lock_support()
         await self._tables.settings.refresh()
         before = stored_bucket(self._tables.latest(), bucket_id)
-        check_default(before, default)
+        check(before)
         if not is_lock_enabled(before):
             await make_versioning_permanent(self._tables, self._replicas, bucket_id)
         now_ms = await self._tables.agreed_time.start_period()
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
-            check_default(bucket, default)
+            check(bucket)
             return [bucket_update(with_default_retention(bucket, default, stamp, now_ms))]
 
         await write_edit(self._tables, edit)

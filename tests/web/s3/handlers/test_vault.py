@@ -20,6 +20,7 @@ from garage_lite.core.model.vault import VAULT_RULE, is_vault
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.store.catalog.bucket_rows import bucket_update
 from garage_lite.core.store.objects.lock import changes, vault
+from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
 from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL, parse_date
 from tests import sigv4
 from tests.core.workers.test_lifecycle import DAY_S, rule
@@ -58,13 +59,13 @@ class Vault(Locking):
         self.worker._run = self.worker._run._replace(day=-1)
         await self.later(0)
 
-    async def reboot(self, days, *, clean=True):
+    async def reboot(self, days, *, clean=True, both_clocks=False):
         """Start again with a wall clock that differs by `days`."""
         old = self.tables.agreed_time
         if clean:
             await old.close()
         self.clock.offset_s += int(days * DAY_S)
-        self.monotonic_s = 0
+        self.monotonic_s = self.monotonic_s + int(days * DAY_S) if both_clocks else 0
         cluster, newest = Cluster.without_peers(old._cluster.node), self.tables.timestamps.newest
         self.tables.agreed_time = AgreedTime(cluster, old._layout, self.clock, self.state, newest)
         self.restart()
@@ -247,6 +248,19 @@ async def backward_in_a_restart_and_a_crash(w):
     await w.reboot(30, clean=False)
 
 
+async def backward_in_a_restart_with_the_monotonic_clock(w):
+    await w.reboot(-30, both_clocks=True)
+    await w.hide()
+    await w.reboot(30, both_clocks=True)
+
+
+async def far_ahead_for_a_moment(w):
+    await w.reboot(20_000)
+    await w.reboot(-1)
+    await w.reboot(-19_999)
+    await w.hide()
+
+
 async def back_from_a_step_forward(w):
     await w.step(30)
     await w.wait(20)
@@ -261,6 +275,7 @@ async def back_from_a_step_forward(w):
     [
         *(forward, small_steps, forward_in_a_restart),
         *(backward, backward_in_a_restart_and_a_crash, back_from_a_step_forward),
+        *(backward_in_a_restart_with_the_monotonic_clock, far_ahead_for_a_moment),
     ],
 )
 async def test_no_clock_shortens_the_days_of_a_deleted_version(w, deletion, is_a_vault):
@@ -276,6 +291,23 @@ async def test_no_clock_shortens_the_days_of_a_deleted_version(w, deletion, is_a
         assert await w.remove(version) == 403
     await w.wait(2.1)
     assert "k" not in await w.all_versions()
+
+
+async def test_days_start_no_earlier_than_the_time_that_the_node_has_reached(w, old):
+    await w.reboot(-30)
+    await w.reboot(-30, clean=False)
+    await w.hide()
+    assert await w.shown(old) == ("COMPLIANCE", 60 + DAYS)
+
+
+async def test_days_start_no_earlier_than_the_replaced_version_was_written(w):
+    await w.set_default(None)
+    await w.reboot(30)
+    version = await w.put()
+    await w.reboot(-30)
+    await w.make()
+    await w.hide()
+    assert await w.shown(version) == ("COMPLIANCE", 30 + DAYS)
 
 
 async def test_a_wrong_clock_at_a_restart_makes_no_rule_remove_a_retained_version(w):
@@ -390,6 +422,34 @@ async def test_a_vault_is_limited_to_its_days_unless_the_owner_allows_more(w):
     assert (await w.configure("<Mode>COMPLIANCE</Mode><Years>50</Years>")).status == 403
     await w.buckets.set_max_retention(w.settings.id, 10)
     assert await locking_requests(w, DAYS + 1) == {200}
+
+
+@pytest.mark.parametrize("maximum", [None, 10])
+async def test_no_key_changes_the_terms_of_a_vault(w, maximum):
+    await w.make("GOVERNANCE")
+    await w.buckets.set_max_retention(w.settings.id, maximum)
+    assert (await w.call("DELETE", "/bucket", "lifecycle=")).status == 204
+    before = w.settings.documents
+    no_rule = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
+    no_rule += b"</ObjectLockConfiguration>"
+    assert (await w.call("PUT", "/bucket", "object-lock=", body=no_rule)).status == 403
+    for mode, days, status in (
+        ("COMPLIANCE", DAYS, 403),
+        ("GOVERNANCE", DAYS - 1, 403),
+        ("GOVERNANCE", DAYS + 1, 403),
+        ("GOVERNANCE", DAYS, 200),
+    ):
+        assert (await w.configure(f"<Mode>{mode}</Mode><Days>{days}</Days>")).status == status
+    assert w.settings.documents == before
+    assert await locking_requests(w, 11) == {403}
+
+
+async def test_making_a_vault_again_is_no_reason_for_a_warning(w):
+    await w.make()
+    await w.wait(1)
+    now_ms = w.clock.now_us() // 1000
+    await w.make()
+    assert warnings_for(w.settings, RestorePoint(b"", now_ms - 60_000), now_ms) == []
 
 
 async def put_policy(w, *statements):

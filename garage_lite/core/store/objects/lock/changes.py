@@ -37,6 +37,7 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, bucket_of, object_prefix, object_row
 from garage_lite.core.model.vault import (
     VaultLock,
+    noncurrent_since_ms,
     strongest,
     vault_locks,
     written_ms,
@@ -118,7 +119,8 @@ async def effective_lock(
         return stored
     time, prefix = storage.tables.agreed_time, object_prefix(bucket.id, key)
     successor = None if is_current else await successor_of(storage.tables, prefix, version)
-    found = [retention_by(time, lock, successor) for lock in locks]
+    since_ms = successor and noncurrent_since_ms(version, successor)
+    found = [retention_by(time, lock, since_ms) for lock in locks]
     if stored.retention is not None:
         found.append(stored.retention)
     return stored._replace(retention=strongest(found, time.wall_ms()))
@@ -134,7 +136,8 @@ async def check_removable(
     await _time_of_removal(storage, version, bypass)
     if locks := await _binding_locks(storage, prefix, version, bypass):
         successor = await successor_of(storage.tables, prefix, version)
-        await require_ended(storage.tables.agreed_time, locks, successor)
+        since_ms = successor and noncurrent_since_ms(version, successor)
+        await require_ended(storage.tables.agreed_time, locks, since_ms)
 
 
 async def remove_unless_locked(
@@ -175,7 +178,7 @@ async def _remove(
     time = storage.tables.agreed_time
     try:
         now_ms = await _time_of_removal(storage, found, bypass)
-        await require_ended(time, locks, successor)
+        await require_ended(time, locks, successor and noncurrent_since_ms(found, successor))
         if noncurrent_ms and not await _has_expired(time, found, successor, noncurrent_ms):
             return False
     except QuorumNotReached:
@@ -202,7 +205,8 @@ async def _has_expired(
     """Return whether the nodes have run through both the version's retention and the period."""
     if successor is None:
         return False
-    retention, since_ms = lock_of(version.attributes).retention, written_ms(successor)
+    retention = lock_of(version.attributes).retention
+    since_ms = noncurrent_since_ms(version, successor)
     return await time.has_passed(since_ms + noncurrent_ms, since_ms) and (
         retention is None or await time.has_passed(retention.until_ms, written_ms(version))
     )

@@ -15,7 +15,7 @@ from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.model.object_lock.retention import Retention
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import object_row, timestamp_of
-from garage_lite.core.model.vault import VaultLock, written_ms
+from garage_lite.core.model.vault import VaultLock
 
 _NEWEST_ROWS: Final = 256
 """A key with more newer versions than this is searched from the version upward."""
@@ -52,25 +52,24 @@ async def successor_of(
     return (await search(prefix))[0]
 
 
-def retention_by(time: AgreedTime, lock: VaultLock, successor: ObjectVersion | None) -> Retention:
-    """Return the earliest end of the lock for a version with this successor."""
-    start_ms = lock.start_ms(successor and written_ms(successor))
+def retention_by(time: AgreedTime, lock: VaultLock, since_ms: int | None) -> Retention:
+    """Return the earliest end of the lock for a version that is noncurrent since the given time,
+    or for a current one."""
+    start_ms = lock.start_ms(since_ms)
     if start_ms is None:
         return Retention(lock.mode, time.latest_ms() + lock.period_ms)
     return Retention(lock.mode, time.end_of(start_ms, lock.period_ms))
 
 
-async def require_ended(
-    time: AgreedTime, locks: Sequence[VaultLock], successor: ObjectVersion | None
-) -> None:
+async def require_ended(time: AgreedTime, locks: Sequence[VaultLock], since_ms: int | None) -> None:
     """Raise ObjectLocked unless all locks have ended. Also raises QuorumNotReached."""
     for lock in locks:
-        start_ms = lock.start_ms(successor and written_ms(successor))
+        start_ms = lock.start_ms(since_ms)
         if start_ms is not None:
             end_ms = start_ms + lock.period_ms
             if end_ms <= time.wall_ms() and await time.has_passed(end_ms, start_ms):
                 continue
-        until = retention_by(time, lock, successor).until_text
+        until = retention_by(time, lock, since_ms).until_text
         raise ObjectLocked(
             "Access Denied because the version is protected by Object Lock in"
             f" {lock.mode.value.lower()} mode until {until}."

@@ -16,7 +16,6 @@ from garage_lite.core.model.object_lock.configuration import (
 )
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock, parse_date
 from garage_lite.core.model.vault import (
-    check_max_retention,
     check_not_weaker,
     former_locks,
     is_vault,
@@ -70,9 +69,7 @@ async def put_configuration(context: S3Context, request: S3Request) -> HttpRespo
         raise InvalidBucketState(
             "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
         )
-    if default is not None:
-        check_max_retention(request.bucket, default.period_ms)
-    await context.buckets.set_object_lock(request.bucket.id, default)
+    await context.buckets.set_object_lock(request.bucket.id, default, by_key=True)
     return HttpResponse()
 
 
