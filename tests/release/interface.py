@@ -118,7 +118,8 @@ def error_classes():
 def log_filters():
     """List the names of all loggers. GARAGE_LITE_LOG and RUST_LOG select by these names."""
     for module in _import_all():
-        for value in vars(module).values():
+        classes = [each for each in vars(module).values() if isinstance(each, type)]
+        for value in (value for owner in (module, *classes) for value in vars(owner).values()):
             if isinstance(value, logging.Logger):
                 yield value.name.removeprefix(f"{PACKAGE.name}.")
 

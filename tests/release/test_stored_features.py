@@ -12,7 +12,8 @@ from tests.cluster.processes import ProcessCluster
 from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import BACKUP_FOLDER, RELEASES
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
-from tests.release.nodes import console_session, damage_found, post_form
+from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form
+from tests.release.test_rolling_upgrade import extract_release
 from tests.release.test_stored_data import check_login, single, start, three_nodes
 
 __all__ = ["single", "three_nodes"]
@@ -181,3 +182,26 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     check_locks(Client(node, manifest))
     assert "Copied 0 " in node.cli("backup", "create", str(folder))
     command("backup", "verify", folder, check=True)
+
+
+def test_this_command_backs_up_a_node_that_still_runs_the_release(release, tmp_path):
+    """As after a package update without a restart. The release then verifies that backup."""
+    node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")
+    node.tree = released = extract_release(release, tmp_path)
+    try:
+        node.start()
+        node.lay_out()
+        data = FeatureDataset(node)
+        data.write_catalog()
+        data.call("PUT", "/plain/block", IMPORTED["block"])
+        node.tree = ROOT
+        for copied in (1, 0):
+            assert f"Copied {copied} of 1 blocks" in node.cli("backup", "create", folder)
+        node.stop()
+        node.start()
+        node.cli("backup", "create", folder)
+        node.tree = released
+        assert "intact" in node.cli("backup", "verify", folder)
+        assert "is complete" in node.cli("backup", "create", folder)
+    finally:
+        node.kill()
