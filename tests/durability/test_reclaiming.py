@@ -121,7 +121,7 @@ def node_with_disk(kind, tmp_path, *, with_metadata):
         ("xfs", 200_000, 2, True),
         ("btrfs", 200_000, 2, True),
         ("btrfs", 5_500_000, 2, False),
-        ("btrfs", SMALL_BYTES, 2, False),
+        ("btrfs", SMALL_BYTES, 2, True),
         ("btrfs", 20_000, 10, False),
     ],
 )
