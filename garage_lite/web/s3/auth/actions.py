@@ -61,6 +61,10 @@ def _removes_tags(facts: RequestFacts) -> bool:
     return facts.request_tags() == ()
 
 
+def _drops_tags(facts: RequestFacts) -> bool:
+    return facts.drops_tags
+
+
 def _copies_tags(facts: RequestFacts) -> bool:
     return facts.copies_tags and bool(facts.stored_tags())
 
@@ -106,7 +110,13 @@ _ON_OBJECTS: Final[dict[str, tuple[Rule, ...]]] = {
     "GetObject": _READ,
     "HeadObject": _READ,
     "GetObjectAttributes": (Rule(GET_OBJECT), Rule("s3:GetObjectAttributes", Need.NOT_DENIED)),
-    **dict.fromkeys(["PutObject", "PostObject", "CopyObject"], (*_NEW_OBJECT, _CONDITIONAL)),
+    **dict.fromkeys(["PutObject", "PostObject"], (*_NEW_OBJECT, _CONDITIONAL)),
+    "CopyObject": (
+        *_NEW_OBJECT,
+        _CONDITIONAL,
+        Rule("s3:PutObjectTagging", Need.NOT_DENIED, _drops_tags, "it removes all tags"),
+        Rule("s3:DeleteObjectTagging", Need.NOT_DENIED, _drops_tags, "it removes all tags"),
+    ),
     "CreateMultipartUpload": _NEW_OBJECT,
     "UploadPart": (_PUT,),
     "UploadPartCopy": (_PUT,),

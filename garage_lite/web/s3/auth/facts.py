@@ -191,6 +191,19 @@ class RequestFacts:
             == (self.bucket.id, self.key, None)
         )
 
+    @property
+    def drops_tags(self) -> bool:
+        """Whether the request copies a tagged object onto itself, and replaces its tags by none."""
+        source = self.source
+        return (
+            source is not None
+            and self.request.operation.name == "CopyObject"
+            and (source.bucket.id, source.key) == (self.bucket.id, self.key)
+            and not self.copies_tags
+            and not self.request_tags()
+            and bool(source.stored_tags())
+        )
+
     def etag_conditions(self) -> Sequence[str | None]:
         """Return the values of the write's If-Match and If-None-Match conditions."""
         if self.request.operation.name == "DeleteObjects":

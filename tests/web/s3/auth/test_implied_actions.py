@@ -462,3 +462,18 @@ async def test_a_condition_on_the_source_holds_for_every_spelling(w, operator):
         assert answer.status == (403 if operator == "StringEquals" else 200), source
     other = await w.call("PUT", "/bucket/c", headers=copy_of("bucket/tagged"))
     assert other.status == (200 if operator == "StringEquals" else 403)
+
+
+@pytest.mark.parametrize("action", ["s3:PutObjectTagging", "s3:DeleteObjectTagging"])
+async def test_a_copy_onto_itself_cannot_remove_tags_against_a_deny(locked, action):
+    w, needs = locked, ["s3:PutObject", "s3:GetObject"]
+
+    async def copy(source, target):
+        headers = copy_of(f"bucket/{source}") | {"x-amz-tagging-directive": "REPLACE"}
+        return await Case("", "PUT", f"/{target}", headers=headers).send(w)
+
+    await w.set_policy(allow(w.guest.id, needs), deny(w.guest.id, action))
+    assert action.encode() in (await copy("tagged", "tagged")).body
+    assert (await copy("tagged", "new")).status == (await copy("new", "new")).status == 200
+    await w.set_policy(allow(w.guest.id, needs))
+    assert (await copy("tagged", "tagged")).status == 200
