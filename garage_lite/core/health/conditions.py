@@ -104,6 +104,9 @@ KIND_OF_LOSS: Final = {
 }
 REFUSES_WRITES: Final = "refusesWrites"
 """The detail that says whether a full disk or a wrong clock makes the node refuse writes now."""
+WENT_BACK: Final = "wentBack"
+"""The detail of a clock that no other clock contradicts, but that is behind the node's data. It
+may have been ahead before, and be right now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +122,11 @@ class HealthCondition:
         """Identifies the condition. Each certificate and each recovery has its own."""
         own = "".join(f":{self.detail[by]}" for by in ("certificate", "at") if by in self.detail)
         return f"{self.kind.value}:{self.node}{own}"
+
+    @property
+    def topic(self) -> str:
+        """The name of the texts that describe the condition."""
+        return "clock_went_back" if self.detail.get(WENT_BACK) else self.kind.value
 
     @property
     def fails_writes(self) -> bool:
@@ -274,6 +282,8 @@ def _peer_conditions(
             yield off
         if seen.is_up and seen.clock_ahead_seconds is not None:
             detail = {"name": observed.name_of(seen.id), "seconds": round(seen.clock_ahead_seconds)}
+            if abs(seen.clock_ahead_seconds) <= SKEW_SECONDS:
+                detail[WENT_BACK] = True
             yield HealthCondition(
                 ConditionKind.CLOCK_WRONG, seen.id, detail | {REFUSES_WRITES: True}
             )
@@ -311,6 +321,8 @@ def _local_conditions(
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
         skew: dict[str, Any] = {**name, "seconds": round(observed.skew_seconds)}
         holds = {REFUSES_WRITES: True} if observed.clock_holds_writes else {}
+        if abs(observed.skew_seconds) <= SKEW_SECONDS:
+            skew[WENT_BACK] = True
         yield HealthCondition(ConditionKind.CLOCK_WRONG, me, skew | holds)
     if observed.backup_error is not None:
         detail = {**name, "reason": observed.backup_error}

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from garage_lite.core.health.conditions import (
     KIND_OF_LOSS,
     LOSES_COPIES,
+    WENT_BACK,
     ConditionKind,
     HealthCondition,
 )
@@ -192,7 +193,7 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
         case ConditionKind.CLUSTER_KEY_FILE:
             yield RemedyAction("repair_key_file")
         case ConditionKind.CLOCK_WRONG:
-            yield RemedyAction("set_clock")
+            yield RemedyAction("check_clock" if condition.detail.get(WENT_BACK) else "set_clock")
 
 
 def _ignoring_running_change(situation: Situation) -> Situation:

@@ -59,13 +59,14 @@ def assess_clock(
         if waited_us < GRACE_US:
             return ClockAssessment(
                 ClockState.WAITING,
-                "This node's clock is in the past. Writes are paused until a peer reports its "
-                f"time, or for {GRACE_US // 1000000} seconds.",
+                "This node's clock is behind the latest time that the node knows of. Writes are "
+                f"paused until a peer reports its time, or for {GRACE_US // 1000000} seconds.",
             )
         return ClockAssessment(
             ClockState.SKEWED,
-            "This node's clock is in the past, and no peer has reported its time, so the clock is "
-            "used as it is. Set the clock.",
+            "This node's clock is behind the latest time that the node knows of, and no peer has "
+            "reported its time, so the clock is used as it is. If it is wrong, set it. If it was "
+            "ahead before, there is nothing to do.",
         )
     skew_us = nearest_median(skews_us)
     if abs(skew_us) <= SKEWED_US:

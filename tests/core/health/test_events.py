@@ -26,6 +26,7 @@ from garage_lite.core.health.events import (
     still_open,
     trim_log,
 )
+from garage_lite.web.admin.health.messages import sentence_of
 
 GOOD = DiskStatus("/data", 50, 100)
 
@@ -143,6 +144,9 @@ def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
     alone = Observations("a", 10_000, (NodeObservation("a", "a-1", True),), clock_holds_writes=True)
     (event,) = new_events(conditions(alone), [], 0, alone)
     assert event.about.key == "clock_wrong:a"
+    assert sentence_of(event, "en") == (
+        "The clock of a-1 is behind the latest time that the node knows of."
+    )
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     sentence = sentence_of(event, language)
     lines = [sentence]
     if event.turn is not Transition.ENDED:
-        lines += ["", translate(language, f"alert.{event.about.kind.value}.safe")]
+        lines += ["", translate(language, f"alert.{event.about.topic}.safe")]
         if "loss" in event.about.detail:
             lines += filter(None, [objects_text(event.about.detail, language)])
             lines.append(translate(language, "loss.see_troubles"))
@@ -62,7 +62,7 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
 def sentence_of(event: HealthEvent, language: str) -> str:
     """Describe an event in one sentence."""
     what = "ended" if event.turn is Transition.ENDED else "text"
-    return translate(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
+    return translate(language, f"alert.{event.about.topic}.{what}", **_values(event))
 
 
 def objects_text(detail: Mapping[str, Any], language: str) -> str:

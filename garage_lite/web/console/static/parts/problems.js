@@ -9,7 +9,9 @@ import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Notice } from "./status.js";
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
+const topic = ({ kind, detail }) => (detail?.wentBack ? "clock_went_back" : kind);
+
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
 
 const routeOf = (name, node) => ["bring_back", "see_hurt_files"].includes(name) ? ["nodes", "missing", node] : ROUTES[name];
 
@@ -24,8 +26,8 @@ function Problem({ problem, reload }) {
   const [remedy, setRemedy] = useState(null);
   return html`
     <article class="health warn"><${Icon} name="warn" /><div class="stack grow">
-      <div><h2>${t(`alert.${problem.kind}.text`, problem.detail)}</h2>
-        <p>${t(`alert.${problem.kind}.safe`)} ${t("trouble.since", { when: dateTime(problem.since) })}</p></div>
+      <div><h2>${t(`alert.${topic(problem)}.text`, problem.detail)}</h2>
+        <p>${t(`alert.${topic(problem)}.safe`)} ${t("trouble.since", { when: dateTime(problem.since) })}</p></div>
       ${problem.detail.objects?.length > 0 && html`<${LostFiles} names=${problem.detail.objects} total=${problem.detail.objectCount} />`}
       ${problem.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${problem.actions.map((action) => html`
         <li key=${action.name + action.by}><span>${t(`action.${action.name}`, { by: action.by })}
@@ -53,7 +55,7 @@ function RemedyDialog({ problem, action, close, reload }) {
   };
   return html`
     <${FormDialog} title=${t("trouble.sure")} action=${t("trouble.do")} danger=${action.isFinal} close=${close} submit=${submit}>
-      <p>${t(`alert.${problem.kind}.text`, problem.detail)}</p>
+      <p>${t(`alert.${topic(problem)}.text`, problem.detail)}</p>
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
       ${problem.detail.keptBytes > 0 && html`<p>${t("loss.kept", { size: bytes(problem.detail.keptBytes) })}</p>`}
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
@@ -64,5 +66,5 @@ function RemedyDialog({ problem, action, close, reload }) {
 export const Events = ({ events }) => html`
   <section class="stack"><h2>${t("events.title")}</h2><div class="card">
     ${events.length ? html`<ul class="names">${events.slice(0, 8).map((event) => html`<li key=${event.at + event.kind + event.node}>
-      <span>${t(`alert.${event.kind}.${event.turn === "ended" ? "ended" : "text"}`, event.detail)}</span>
+      <span>${t(`alert.${topic(event)}.${event.turn === "ended" ? "ended" : "text"}`, event.detail)}</span>
       <span class="soft small-text">${dateTime(event.at)}</span></li>`)}</ul>` : html`<p class="soft">${t("events.none")}</p>`}</div></section>`;
