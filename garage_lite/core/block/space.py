@@ -38,6 +38,12 @@ def is_worth_compacting(deleted_count: int, metadata_bytes: int) -> bool:
     return deleted_count > 0 and 64 * deleted_count * PAGE_BYTES >= metadata_bytes
 
 
+_VERSIONS_STAY: Final = (
+    " In a vault or another bucket with versioning, deleting an object frees nothing until its old"
+    " versions are removed."
+)
+
+
 def advice(*, freeing: bool, old_nodes: bool, has_loss: bool = False) -> str:
     """Return the sentences that tell a refused client how and when space comes back.
 
@@ -47,9 +53,9 @@ def advice(*, freeing: bool, old_nodes: bool, has_loss: bool = False) -> str:
     """
     when = "ten minutes (a node runs an older version)" if old_nodes else "a minute"
     start = "Space will be freed shortly" if freeing else "Reads and deletes still work"
-    return (
+    space = (
         f"{start}: the space of deleted objects is usable within {when},"
         " unless a copy, a download or a backup still needs them."
-    ) + has_loss * (
-        " More space may be kept until the owner accepts a loss: see `garage-lite loss list`."
     )
+    loss = " More space may be kept until the owner accepts a loss: see `garage-lite loss list`."
+    return space + _VERSIONS_STAY + has_loss * loss

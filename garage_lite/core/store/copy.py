@@ -7,29 +7,36 @@ them.
 If either side is encrypted or the checksum algorithm differs, the source is read and written again.
 Blocks that turn out identical already exist and are not stored twice. Block sharing for parts is in
 `multipart/part_copy.py`.
+
+The owner's restore must work where a key has used up all space. Its copies also share SSE-S3
+ciphertext. Those that share are exempt from the storage limit, and from the quota if Object Lock
+may keep the owner from deleting anything.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.crdt import LwwMap
+from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import InvalidRange, NotAllowedHere, Unavailable
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
-from garage_lite.core.model.block_lists import PAGE_BLOCKS, BlockEntry
+from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.object_lock.retention import NO_LOCK, VersionLock, with_initial_lock
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
     STORAGE_CLASS_HEADER,
     Checksum,
+    Encryption,
     ObjectMeta,
     ObjectVersion,
     VersionKind,
@@ -68,9 +75,10 @@ from garage_lite.core.store.objects.requests import (
     check_write,
 )
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
+from garage_lite.core.store.objects.sse_c import ORIGINS_MAX, CustomerKey, check_key, with_origins
 from garage_lite.core.store.objects.sse_s3 import is_encrypted_write
-from garage_lite.core.store.objects.writer import DataWriter, Storage
+from garage_lite.core.store.objects.writer import DataWriter, Storage, WriteFunction
+from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded
 
@@ -114,6 +122,8 @@ class CopyRequest:
     """See `PutRequest.sse_s3`. As in S3, the source's encryption is not inherited."""
     any_size: bool = False
     """Lifts S3's limit on the size of the source."""
+    is_restore: bool = False
+    """Whether the owner makes an earlier version current, with that version's encryption."""
     writer: str | None = None
     """See `with_writer`."""
 
@@ -176,12 +186,16 @@ class Copies:
         headers = _headers(request, source)
         kept = source.meta.checksum
         algorithm = request.checksum_algorithm or (kept.algorithm if kept else None)
-        if _is_encrypted(request, source) or (kept.algorithm if kept else None) != algorithm:
+        encryption = await self._shared_encryption(request, source)
+        needs_cipher = encryption is None and _is_encrypted(request, source)
+        if needs_cipher or (kept.algorithm if kept else None) != algorithm:
             return await self._copy_by_rewriting(request, source, headers, algorithm), source
-        meta = ObjectMeta(headers, kept)
+        meta = ObjectMeta(headers, kept, encryption)
         is_inline = source.kind is VersionKind.INLINE
+        is_exempt = request.is_restore and may_hold_locks(request.bucket)
         async with self._storage.quotas.reserving(
-            request.bucket, partial(self._growth, request, source, meta)
+            None if is_exempt else request.bucket,
+            partial(self._growth, request, source, meta),
         ):
             version = await (self._copy_inline if is_inline else self._share_blocks)(
                 request, source, meta
@@ -227,6 +241,23 @@ class Copies:
         check_source(source.condition, version)
         check_key(version.meta.encryption, source.customer_key)
         return version
+
+    async def _shared_encryption(
+        self, request: CopyRequest, source: ObjectVersion
+    ) -> Encryption | None:
+        """Return the copy's encryption if it can share encrypted content with the source."""
+        encryption = source.meta.encryption
+        if (
+            not request.is_restore
+            or encryption is None
+            or source.meta.needs_customer_key
+            or (source.kind is VersionKind.MULTIPART and source.parts > ORIGINS_MAX)
+            or not self._storage.keyring.may_share_ciphertext
+        ):
+            return None
+        return with_origins(
+            encryption, await _runs_of(self._storage, request.source.bucket, source)
+        )
 
     async def _check_early(self, request: CopyRequest) -> None:
         if request.guard is not None:
@@ -309,8 +340,21 @@ class Copies:
             request.key,
             self._version(request, source, VersionKind.INLINE, version_id, meta),
             lambda stamp: [Update(inline_row(request.bucket.id, version_id), content)],
+            commit=self._write_over_limit if request.is_restore else None,
             condition=request.guard,
         )
+
+    async def _write_over_limit(
+        self,
+        changes: Sequence[Update],
+        guard: Guard | None,
+        /,
+        *,
+        checks: Sequence[Precondition],
+        by: WriteFunction | None = None,
+    ) -> None:
+        write = by or partial(self._storage.tables.write, over_limit=True)
+        await write(changes, guard, checks=checks)
 
     async def _share_blocks(
         self, request: CopyRequest, source: ObjectVersion, meta: ObjectMeta
@@ -322,6 +366,7 @@ class Copies:
             tables.prefetch_clock(object_prefix(bucket, request.key)) as above,
             self._storage.data_writer(bucket, DataId(version_id)) as writer,
         ):
+            writer.over_limit = request.is_restore
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):
                 await self._reference_all_blocks(request.source.bucket, source, writer)
             await writer.begin()  # an empty source shared no blocks, so nothing has begun yet
@@ -341,12 +386,13 @@ class Copies:
         """Share all blocks of the source, in full block-list pages, under one data id for all its
         parts."""
         page: list[BlockEntry] = []
-        async for block in _blocks_of(self._storage, bucket, source):
+        overhead = ENCRYPTION_OVERHEAD if source.meta.encryption else 0
+        async for block in _blocks_of(self._storage, bucket, source, overhead):
             page.append(block)
             if len(page) == PAGE_BLOCKS:
-                await writer.share(page)
+                await writer.share(page, overhead)
                 page = []
-        await writer.share(page)
+        await writer.share(page, overhead)
         if writer.size != source.size:
             raise Unavailable("the source of the copy changed; try again")
 
@@ -392,25 +438,36 @@ def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
     return with_acl(with_initial_lock(attributes, request.lock), request.bucket, request.acl)
 
 
-async def _blocks_of(
+async def _runs_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion
+) -> list[tuple[DataId, int]]:
+    """Return the data ids that make up a version's content, with their sizes."""
+    if version.kind is not VersionKind.MULTIPART:
+        return [(DataId(version.id), version.size)]
+    runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
+    if sum(size for _, size in runs) != version.size:
+        raise Unavailable("the source of the copy changed; try again")
+    return runs
+
+
+async def _blocks_of(
+    storage: Storage, bucket: BucketId, version: ObjectVersion, overhead: int
 ) -> AsyncIterator[BlockEntry]:
-    """Yield all blocks of an unencrypted version, in order."""
+    """Yield all blocks of a version, in order."""
 
     async def listed(data: DataId, size: int) -> list[BlockEntry]:
         try:
-            return [span.block async for span in data_spans(storage, bucket, data, 0, 0, size)]
+            return [
+                span.block async for span in data_spans(storage, bucket, data, overhead, 0, size)
+            ]
         except RowsGone as error:
             raise Unavailable("the source of the copy changed; try again") from error
 
-    runs = [(DataId(version.id), version.size)]
-    if version.kind is VersionKind.MULTIPART:
-        runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
-    runs = [(data, size) for data, size in runs if size]
+    runs = [(data, size) for data, size in await _runs_of(storage, bucket, version) if size]
     if version.size > PUT_BYTES_MAX:  # Its block lists may not fit in memory.
         try:
             for data, size in runs:
-                async for span in data_spans(storage, bucket, data, 0, 0, size):
+                async for span in data_spans(storage, bucket, data, overhead, 0, size):
                     yield span.block
         except RowsGone as error:
             raise Unavailable("the source of the copy changed; try again") from error

@@ -35,6 +35,7 @@ class Feature(Enum):
     ACL_GENERATIONS = 3, "Switching ACLs on again"
     BLOCKED_SHARE_LINKS = 3, "Blocking share links"
     LOCK_LIMITS = 3, "A limit on Object Lock"
+    SHARED_CIPHERTEXT = 3, "Restoring encrypted objects without rewriting them"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

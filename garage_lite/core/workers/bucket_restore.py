@@ -3,6 +3,9 @@
 A job reads the versions one page at a time. It adds a copy of the earlier version or a delete
 marker to each key that has changed, and removes nothing. A preview does the same without writing.
 `core/store/restore_plan.py` makes the decisions.
+
+Delete markers are added in a second pass, so that on a full disk they can't use up the room that
+the copies need.
 """
 
 from __future__ import annotations
@@ -13,6 +16,8 @@ from typing import Final
 
 from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.object_lock.configuration import LockMode, default_retention
+from garage_lite.core.model.vault import former_locks
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.restore_plan import (
     CLOCK_WARNING,
@@ -37,9 +42,19 @@ PAGE_VERSIONS: Final = 500
 _CONCURRENT_KEYS: Final = 8
 _LISTING_ATTEMPTS: Final = 5
 _NO_SPACE: Final = (
-    "The disk is full or the storage limit is reached, and a restore needs space for its copies. If"
-    " a stolen key has filled the disk, remove what it wrote instead, in the bucket's settings or"
+    "The disk is full or the storage limit is reached, and a restore needs space for its copies."
+)
+_NO_SPACE_FOR_MARKERS: Final = (
+    "The copies are done, but there is no space to mark all newer objects as deleted."
+)
+_PURGE: Final = (
+    "If a stolen key has filled the disk, remove what it wrote instead, in the bucket's settings or"
     " with `garage-lite bucket purge-writes`."
+)
+_MAKE_ROOM: Final = (
+    "Free space outside this bucket, enlarge the disk, or raise the limit with `garage-lite node"
+    " limit`, and run the restore again. Until then, rclone with `--s3-version-at` downloads"
+    " the earlier state."
 )
 
 
@@ -64,6 +79,7 @@ class RestoreJob(BucketJob):
         self.restored, self.deleted = KeyTally(), KeyTally()
         self._reader = HistoryReader(point.to_ms)
         self._marker = VersionListMarker(b"", None)
+        self._has_deletions = self._is_second_pass = False
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(progress=f"{format_count(self.examined, 'key')} examined")
@@ -93,7 +109,11 @@ class RestoreJob(BucketJob):
         if self._is_canceled:
             return self._end(JobState.CANCELED)
         if page.next is None:
-            return self._end(JobState.FINISHED)
+            if self._is_second_pass or not self._has_deletions:
+                return self._end(JobState.FINISHED)
+            self._is_second_pass, self._marker = True, VersionListMarker(b"", None)
+            self._reader = HistoryReader(self.point.to_ms)
+            return BUSY
         is_within_key = self._reader.is_within_key
         self._marker = page.next if is_within_key else VersionListMarker(page.next.key, None)
         return BUSY
@@ -104,6 +124,10 @@ class RestoreJob(BucketJob):
         action = action_for(history)
         if may_be_later(current, self.point.to_ms) and CLOCK_WARNING not in self.warnings:
             self.warnings.append(CLOCK_WARNING)
+        is_late = action is RestoreAction.DELETE and not self.is_preview
+        if is_late != self._is_second_pass:
+            self._has_deletions |= is_late
+            return
         if action is not RestoreAction.KEEP:
             await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
         bucket = self._services.catalog.bucket_by_id(self.bucket)
@@ -119,12 +143,19 @@ class RestoreJob(BucketJob):
             elif not current.is_marker:
                 self.unchanged += 1
         except DiskFull as error:
-            raise DiskFull(_NO_SPACE) from error
+            raise DiskFull(self._no_space(bucket)) from error
         except GarageLiteError as error:
             self._add_failure(current.key, error.message)
             if not self.is_preview:
                 self.log.warning("%s: cannot restore %r: %s", self.name, current.key, error.message)
         self.examined += 1
+
+    def _no_space(self, bucket: Bucket) -> str:
+        """Say what is left to do. A purge is no help with versions in compliance mode."""
+        default = default_retention(bucket)
+        is_final = former_locks(bucket) or (default and default.mode is LockMode.COMPLIANCE)
+        what = _NO_SPACE_FOR_MARKERS if self._is_second_pass else _NO_SPACE
+        return f"{what} {_MAKE_ROOM if is_final else _PURGE}"
 
     async def _copy(self, bucket: Bucket, history: KeyHistory) -> bool:
         """Make the earlier version current. Return False if the current one is equivalent."""

@@ -452,9 +452,9 @@ KEEPING: Final = (
 
 
 def _unreferred(original: Any) -> Any:
-    async def refer(self: BlockCoordinator, blocks: Any, rows: Any) -> list[Any]:
+    async def refer(self: BlockCoordinator, *arguments: Any) -> list[Any]:
         """Never report a block file as missing."""
-        await original(self, blocks, rows)
+        await original(self, *arguments)
         return []
 
     return refer

@@ -7,12 +7,15 @@ import random
 
 import pytest
 
+from garage_lite.core.errors import DiskFull
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PUBLIC_ACCESS_BLOCK, Block
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
 from garage_lite.core.store import copy
+from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -239,3 +242,37 @@ async def test_a_restored_version_keeps_its_acl(bucket):
     await bucket.put(b"k", b"new")
     assert counts(await bucket.restore(then)) == (1, 0, 0, 0)
     assert (await bucket.lone.objects.head(bucket.id, b"k")).attributes.get("acl") == "private"
+
+
+@pytest.mark.parametrize("is_supported", [True, False])
+async def test_encrypted_copies_share_their_blocks_if_all_nodes_can_read_them(
+    bucket, monkeypatch, is_supported
+):
+    monkeypatch.setattr(Keyring, "may_share_ciphertext", is_supported)
+    objects, content = bucket.lone.objects, random.Random(0).randbytes(3 << 20)
+    first = await objects.put(PutRequest(bucket.row, b"k", Content(content), sse_s3=True))
+    for _ in range(2):  # The second restore copies a copy.
+        source, then = await objects.head(bucket.id, b"k"), bucket.moment()
+        await bucket.put(b"k", b"ransom")
+        assert counts(await bucket.restore(then)) == (1, 0, 0, 0)
+        await objects.delete(bucket.row, b"k", source.version_id)
+        assert (await bucket.state())[b"k"][0] == content
+    last = await objects.head(bucket.id, b"k")
+    assert (last.meta.encryption.wrapped_key == first.meta.encryption.wrapped_key) == is_supported
+
+
+@pytest.mark.parametrize("mode", LockMode)
+async def test_without_space_copies_come_first_and_the_advice_can_help(bucket, monkeypatch, mode):
+    async def full(*arguments):
+        raise DiskFull
+
+    await bucket.lone.context.buckets.set_object_lock(bucket.id, DefaultRetention(mode, 1))
+    await bucket.put(b"z", b"good")
+    then = bucket.moment()
+    for key in (*(b"junk%d" % number for number in range(20)), b"z"):
+        await bucket.put(key, b"ransom")
+    monkeypatch.setattr(type(bucket.lone.objects), "delete", full)
+    job = await bucket.restore(then)
+    assert (await bucket.state())[b"z"][0] == b"good"
+    assert job["error"].startswith("The copies are done")
+    assert ("purge-writes" in job["error"]) == (mode is LockMode.GOVERNANCE)

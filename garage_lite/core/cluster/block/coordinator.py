@@ -123,22 +123,25 @@ class BlockCoordinator:
             return await self.fetcher.get(block)
 
     async def add_references(
-        self, blocks: Sequence[BlockHash], rows: Sequence[Change]
+        self, blocks: Sequence[BlockHash], rows: Sequence[Change], over_limit: bool = False
     ) -> list[BlockHash]:
         """Add references (`rows`) to blocks that should already be stored.
 
         Return the blocks that too few of their owners have, which the caller must put again. If
         this node is the only owner, it takes each block's lock after writing the rows. A deletion
-        in progress has finished by then, and a later one counts the new references.
+        in progress has finished by then, and a later one counts the new references. For
+        `over_limit`, see `TableCoordinator.write`.
         """
         if self.store.tables.single_node:
-            await self.store.tables.write(rows)
+            await self.store.tables.write(rows, over_limit=over_limit)
             return [block for block in dict.fromkeys(blocks) if not await self._has(block)]
         references, others = _split_references(rows)
         missing, _ = await gather_or_cancel(
             (
-                self._retry_on_new_layout(lambda: self.sender.add_references(references)),
-                self._write(others),
+                self._retry_on_new_layout(
+                    lambda: self.sender.add_references(references, over_limit)
+                ),
+                self._write(others, over_limit),
             )
         )
         return missing
@@ -153,9 +156,9 @@ class BlockCoordinator:
         async with self.store.locks.hold(block):
             return self.store.files.has(block)
 
-    async def _write(self, rows: Sequence[Change]) -> None:
+    async def _write(self, rows: Sequence[Change], over_limit: bool = False) -> None:
         if rows:
-            await self.store.tables.write(rows)
+            await self.store.tables.write(rows, over_limit=over_limit)
 
     async def _retry_on_new_layout(self, send: Callable[[], Awaitable[T]]) -> T:
         return await retry_on_new_layout(send, self.store.tables.pull_layout)

@@ -159,7 +159,9 @@ class BlockSender:
         lookup = self._layout.lookup
         await self._stream(sending, lookup, node, block, stored, (), (), background=True)
 
-    async def add_references(self, references: Sequence[ReferenceRow]) -> list[BlockHash]:
+    async def add_references(
+        self, references: Sequence[ReferenceRow], over_limit: bool = False
+    ) -> list[BlockHash]:
         """Store references, without their blocks, on a write quorum of each active layout version.
 
         Return the blocks that fewer than a write quorum of their owners have. Raises the same
@@ -168,7 +170,9 @@ class BlockSender:
         with self._layout.writing() as lookup:
             write = _ReferenceWrite(lookup, references)
             tasks = {
-                self._background.spawn(self._send_references(lookup, node, wanted)): node
+                self._background.spawn(
+                    self._send_references(lookup, node, wanted, (), over_limit)
+                ): node
                 for node, wanted in write.by_node.items()
             }
             await write.collect(tasks)
@@ -268,10 +272,11 @@ class BlockSender:
         node: NodeId,
         references: Sequence[ReferenceRow],
         rows: Sequence[Change] = (),
+        over_limit: bool = False,
     ) -> Sequence[bool]:
         if node == self._cluster.node:
-            return await self._service.add_references(references, rows)
-        payload = [lookup.versions[-1], references, rows]
+            return await self._service.add_references(references, rows, over_limit)
+        payload = [lookup.versions[-1], references, rows, over_limit]
         reply = await self._cluster.call(
             node, REFER, payload, timeout=REFER_SECONDS, priority=NORMAL
         )

@@ -188,7 +188,10 @@ class BlockService:
         return any(row is not None and not BlockRef.decode(row).deleted for row in found)
 
     async def add_references(
-        self, references: Sequence[ReferenceRow], companions: Sequence[Change] = ()
+        self,
+        references: Sequence[ReferenceRow],
+        companions: Sequence[Change] = (),
+        over_limit: bool = False,
     ) -> list[bool]:
         """Durably store references and their `companions` rows, without the blocks.
 
@@ -203,7 +206,7 @@ class BlockService:
                 stays = self._layout.node in self._layout.lookup.block_writers(partition_of(block))
                 due_us = now_us + (ARRIVAL_US if stays else FORMER_OWNER_DELAY_US)
                 rows += [Update(*row) for row in resync_rows(block, due_us)]
-        await self._write(rows)
+        await self._write(rows, over_limit)
         here = {}
         for reference in references:
             # Once the lock is held, any earlier deletion has finished. A later one counts the new
@@ -221,8 +224,9 @@ class BlockService:
                 rows.append(Update(ref_check_row(due_us, reference.key), reference.page))
         return rows
 
-    async def _write(self, rows: Sequence[Change]) -> None:
-        await self._store.replica.apply(rows, self._store.clock.now_us() // 1000, None, False)
+    async def _write(self, rows: Sequence[Change], over_limit: bool = False) -> None:
+        now_ms = self._store.clock.now_us() // 1000
+        await self._store.replica.apply(rows, now_ms, None, False, over_limit=over_limit)
 
     async def _on_put(self, request: RpcRequest) -> None:
         match request.payload:
@@ -281,9 +285,10 @@ class BlockService:
 
     async def _on_refer(self, request: RpcRequest) -> list[bool]:
         match request.payload:
-            case [int() as version, list() as sent, list() as companions, *_]:
+            case [int() as version, list() as sent, list() as companions, *more]:
                 self._layout.refuse_stale(request.peer, version)
-                return await self.add_references(_references(sent), _companion_rows(companions))
+                rows, over_limit = _companion_rows(companions), more[:1] == [True]
+                return await self.add_references(_references(sent), rows, over_limit)
         raise InvalidArgument("a peer sent a malformed references message")
 
     # --- serving

@@ -181,6 +181,11 @@ class Keyring:
             for record in self.records()
         ]
 
+    @property
+    def may_share_ciphertext(self) -> bool:
+        """Whether every node can read a copy that shares its source's encrypted blocks."""
+        return self._features.may_store(Feature.SHARED_CIPHERTEXT)
+
     async def keys_for_kit(self) -> list[bytes]:
         """Return the recorded keys that this node has or can get.
 

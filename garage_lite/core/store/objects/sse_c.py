@@ -17,6 +17,12 @@ without the key. It depends only on the content and the key, so uploading the sa
 gives the same ETag.
 
 SSE-S3 (`sse_s3.py`) uses the same cipher, with an `ObjectKey` in place of the customer key.
+
+A restored copy of an SSE-S3 version shares that version's ciphertext and object key. Nothing is
+encrypted for it, so no nonce is reused. Its salt is followed by the origins of its content, which
+take the place of its own data id and offsets:
+
+    origin = data id under which a part was encrypted | offset of that part in the copy (8)
 """
 
 from __future__ import annotations
@@ -24,7 +30,8 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from blake3 import blake3
@@ -35,17 +42,20 @@ from nacl.bindings import (
 from nacl.exceptions import CryptoError
 
 from garage_lite.core.errors import BlockCorrupt, InvalidArgument, NotAllowedHere
-from garage_lite.core.ids import DataId
+from garage_lite.core.ids import VERSION_ID_BYTES, DataId
 from garage_lite.core.model.objects import Encryption
 from garage_lite.core.ports import Entropy
 
 KEY_BYTES: Final = 32
 SALT_BYTES: Final = 32
+ORIGINS_MAX: Final = 256
+"""They are stored in the version's row, which every listing reads."""
 
 _DATA_LABEL: Final = b"garage-lite sse-c data key 1"
 _VERIFIER_LABEL: Final = b"garage-lite sse-c verifier 1"
 _ETAG_LABEL: Final = b"garage-lite sse-c etag 1"
 _ETAG_BYTES: Final = 16
+_ORIGIN_BYTES: Final = VERSION_ID_BYTES + 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +128,18 @@ def check_key(encryption: Encryption | None, key: CustomerKey | None) -> None:
         )
 
 
+def with_origins(encryption: Encryption, parts: Sequence[tuple[DataId, int]]) -> Encryption:
+    """Return the parameters of a copy that shares the ciphertext of these data ids, each given
+    with its plaintext size. A copy of such a copy keeps the first origins."""
+    if len(encryption.salt) > SALT_BYTES:
+        return encryption
+    salt, offset = encryption.salt, 0
+    for data, size in parts:
+        salt += data + offset.to_bytes(8, "big")
+        offset += size
+    return replace(encryption, salt=salt)
+
+
 class SseCipher:
     """Encrypts and decrypts the blocks of one data id. Thread-safe."""
 
@@ -147,6 +169,30 @@ class SseCipher:
         return plain
 
 
+class _CopyCipher(SseCipher):
+    """Decrypts the blocks of a copy with origins."""
+
+    __slots__ = ("_content_key", "_encryption", "_origins")
+
+    def __init__(self, encryption: Encryption, key: ContentKey) -> None:
+        self._encryption = replace(encryption, salt=encryption.salt[:SALT_BYTES])
+        self._origins = encryption.salt[SALT_BYTES:]
+        self._content_key = key
+
+    def encrypt(self, plain: bytes, offset: int) -> bytes:
+        raise AssertionError("a copy that shares ciphertext is never written to")
+
+    def decrypt(self, sealed: bytes, offset: int) -> bytes:
+        for at in reversed(range(0, len(self._origins), _ORIGIN_BYTES)):
+            origin = self._origins[at : at + _ORIGIN_BYTES]
+            start = int.from_bytes(origin[VERSION_ID_BYTES:], "big")
+            if start <= offset:
+                data = DataId(origin[:VERSION_ID_BYTES])
+                cipher = SseCipher(self._encryption, self._content_key, data)
+                return cipher.decrypt(sealed, offset - start)
+        raise BlockCorrupt("an encrypted block does not decrypt")
+
+
 def cipher_for(
     encryption: Encryption | None, key: ContentKey | None, data: DataId
 ) -> SseCipher | None:
@@ -159,4 +205,6 @@ def cipher_for(
     if encryption is None:
         return None
     assert key is not None, "the object key was not unwrapped"
+    if len(encryption.salt) > SALT_BYTES:
+        return _CopyCipher(encryption, key)
     return SseCipher(encryption, key, data)

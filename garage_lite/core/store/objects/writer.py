@@ -173,6 +173,8 @@ class DataWriter:
         cipher: SseCipher | None,
     ) -> None:
         self.data = data
+        self.over_limit = False
+        """Set for a writer that only shares blocks. See `TableCoordinator.write`."""
         self._storage = storage
         self._bucket = bucket
         self._digests = digests
@@ -231,7 +233,8 @@ class DataWriter:
 
     def _begin_soon(self) -> None:
         if self._begun is None:
-            self._begun = asyncio.create_task(self._storage.tables.write([self._lease()]))
+            lease = self._storage.tables.write([self._lease()], over_limit=self.over_limit)
+            self._begun = asyncio.create_task(lease)
 
     async def add(self, chunk: Buffer) -> None:
         """Append a chunk, waiting while too much data is in flight. Raises any error from storing a
@@ -250,8 +253,9 @@ class DataWriter:
                 self._batch_timer = loop.call_later(_BATCH_WAIT_S, self._launch)
         await self._wait_below(self._storage.options.blocks_in_flight)
 
-    async def share(self, page: Sequence[BlockEntry]) -> None:
-        """Append up to PAGE_BLOCKS unencrypted blocks that are already stored.
+    async def share(self, page: Sequence[BlockEntry], overhead: int = 0) -> None:
+        """Append up to PAGE_BLOCKS blocks that are already stored, and to which encryption has
+        added `overhead` bytes each.
 
         The digests do not cover them. The references are durable on return. Raises BlockMissing and
         the errors of `add`.
@@ -260,7 +264,7 @@ class DataWriter:
             return
         self._cut()
         self._reservation.trim()
-        self._offset += sum(block.size for block in page)
+        self._offset += sum(block.size - overhead for block in page)
         if self._begun is None:
             self._begun = asyncio.create_task(self._add_references(page, self._offset))
             await self.begin()
@@ -273,7 +277,8 @@ class DataWriter:
         pending row."""
         blocks = self._storage.blocks
         rows = [*self._rows_of(page, end), *self._lease_if_due()]
-        for block in await blocks.add_references([block.hash for block in page], rows):
+        hashes = [block.hash for block in page]
+        for block in await blocks.add_references(hashes, rows, self.over_limit):
             # The block file is about to be deleted or is on other nodes. Fetch it while it still
             # exists.
             await blocks.put(block, [await blocks.get(block)], [])
@@ -373,7 +378,9 @@ class DataWriter:
             self._only_pipelined = bool(offered)
             await self._wait_below(1)
             self._only_pipelined = False
-            await self._storage.tables.write(changes, guard, checks=checks, offered=offered)
+            await self._storage.tables.write(
+                changes, guard, checks=checks, over_limit=self.over_limit, offered=offered
+            )
 
     async def abandon(self) -> None:
         """Wait for the writes in flight, then hand all written data to the cascade for deletion."""

@@ -41,6 +41,7 @@ async def copy_to_current(
         acl=restored_acl(bucket, source),
         sse_s3=source.meta.encryption is not None,
         any_size=True,
+        is_restore=True,
     )
     copy, _ = await copies.copy_object(request)
     if copy.etag_text != source.etag_text:
