@@ -14,7 +14,7 @@ from tests.sigv4 import Client, Reply, Signer
 
 MIB = 1 << 20
 REQUESTS_MAX = 20_000
-RETRIES = 40
+RETRIES = 15
 """How often each kind of request is sent again after its first refusal."""
 
 

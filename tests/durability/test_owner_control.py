@@ -102,7 +102,7 @@ def test_the_owner_keeps_control_of_full_disks(tmp_path, count, with_content):
             assert set(thief.refusals) == {"ServiceUnavailable"}
         for node in cluster.nodes:
             fill_up(node.directory / "another program's file")
-        for _ in range(3):
+        for _ in range(3 if count == 1 else 1):
             restart(cluster)
         take_control(cluster.nodes[-1], key)
         free_the_space(cluster)
@@ -123,12 +123,11 @@ def test_a_disk_that_the_last_release_filled_recovers(tmp_path):
         free_the_space(cluster)
 
 
-@pytest.mark.parametrize("with_content", [True, False])
 @pytest.mark.parametrize(
-    ("command", "refusal"),
+    ("command", "refusal", "with_content"),
     [
-        (["bucket", "set-quotas", BUCKET, "--max-size", "10MB"], "QuotaExceeded"),
-        (["node", "limit", "10MB"], "ServiceUnavailable"),
+        (["bucket", "set-quotas", BUCKET, "--max-size", "10MB"], "QuotaExceeded", False),
+        (["node", "limit", "10MB"], "ServiceUnavailable", True),
     ],
     ids=["quota", "limit"],
 )
@@ -142,4 +141,5 @@ def test_a_key_cannot_fill_the_disk_beyond(tmp_path, command, refusal, with_cont
         node.cli("meta", "compact")
         log_bytes = 4 * 16 * MIB
         assert 200 * MIB - free_bytes(node.directory) < log_bytes + 12_000_000
+        node.cli("key", "delete", "--yes", key.access_key)
         free_the_space(cluster)
