@@ -7,7 +7,7 @@ garbage-collects it later, unless space is short. A marker that hides nothing is
 there must be room. Deleting a version by id reads the version first, because its tombstone must
 record what it was. A conditional delete is a compare-and-set.
 
-In a bucket that may hold locks, every removal of a version is a compare-and-set too (see
+In a bucket that may hold locks, every removal of a version with data is a compare-and-set too (see
 lock/changes.py). Elsewhere it requires that the bucket's versioning is unchanged, which fails
 once Object Lock is being enabled.
 """
@@ -247,7 +247,7 @@ class _Deletion:
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
             needs_check = wanted.version_id is not None and may_hold_locks(self._bucket)
-            if wanted.condition is not None or (needs_check and not self._is_short_of_space):
+            if wanted.condition is not None or (needs_check and not self._removes_markers_plainly):
                 conditional.append(self._delete_if(index, wanted, results))
             elif wanted.version_id is not None:
                 named.append((index, wanted))
@@ -316,11 +316,16 @@ class _Deletion:
         return self._tables.single_node or self._is_short_of_space or has_quotas(self._bucket)
 
     @property
-    def _is_short_of_space(self) -> bool:
-        """If so, delete markers are removed by a plain write, since they are never locked.
+    def _removes_markers_plainly(self) -> bool:
+        """Whether delete markers, which are never locked, are removed in batches.
 
-        A compare-and-set leaves a row on each replica for a day, which may be as large as a marker.
+        A single node orders all writes anyway. In a cluster, a compare-and-set leaves a row on each
+        replica for a day, which may be as large as the marker.
         """
+        return self._tables.single_node or self._is_short_of_space
+
+    @property
+    def _is_short_of_space(self) -> bool:
         if self._tables.replica.is_low:
             return True
         refused_us = self._storage.marker_refused_us
