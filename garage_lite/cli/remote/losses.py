@@ -24,7 +24,10 @@ async def list_losses(context: Context, api: Api) -> int:
             _print_loss(node, report["name"], loss)
         if report["recovering"]:
             print(f"{printable(report['name'])} is recovering its metadata from the other nodes.")
-    if any(report["losses"] for report in reports.values()):
+    kinds = {loss["kind"] for report in reports.values() for loss in report["losses"]}
+    if kinds == {LossKind.REPAIRED.value}:
+        print("`garage-lite loss accept --kind repaired --yes` dismisses the warning.")
+    elif kinds:
         print("`garage-lite troubles` says how to get the objects back.")
         print("`garage-lite loss accept` shows what accepting releases.")
     else:
