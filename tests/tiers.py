@@ -51,6 +51,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
         "tests/sim/cases/test_healing.py",
+        "tests/sim/cases/test_full_metadata.py",
         "tests/sim/cases/test_losses.py",
         "tests/sim/cases/test_space.py::test_deleted_inline_objects_make_room[3]",
         "tests/sim/cases/test_dead_nodes.py",

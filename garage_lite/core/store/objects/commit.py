@@ -361,13 +361,17 @@ async def _reserve(
     prefix: bytes,
     version: ObjectVersion,
     above: Awaitable[int] | None,
-) -> Awaitable[int]:
+) -> Awaitable[int] | None:
     """Reserve the version's part of the quota.
 
-    Return the finished `clock_to_exceed`, which runs in the same round trip unless `above` is one.
+    Return `above`, or in a cluster a finished `clock_to_exceed` that shared the round trip.
     """
+    reserving = reservation.set(partial(growth_by, tables, prefix, version))
+    if tables.single_node:
+        await reserving
+        return above
     newest = asyncio.ensure_future(above or tables.clock_to_exceed(prefix))
-    await asyncio.gather(reservation.set(partial(growth_by, tables, prefix, version)), newest)
+    await asyncio.gather(reserving, newest)
     return newest
 
 

@@ -97,6 +97,12 @@ class Quotas:
             )
         return highest_usage(reports)
 
+    async def usage_beside(self, bucket: BucketId, measure: Measure) -> tuple[Usage, Growth]:
+        """Return `usage` and `measure()`. They share a round trip, if they need one."""
+        if self._tables.single_node:
+            return await self.usage(bucket), await measure()
+        return await asyncio.gather(self.usage(bucket), measure())
+
     @asynccontextmanager
     async def reserving(self, bucket: Bucket | None, measure: Measure) -> AsyncIterator[None]:
         """Hold a reservation of `measure()` if the bucket has a quota. See `Reservation.set`."""
@@ -142,7 +148,7 @@ class Reservation:
         deadline, is_repeated = loop.time() + WAIT_SECONDS, False
         while True:
             released = writes.released
-            usage, growth = await asyncio.gather(self._quotas.usage(self._bucket.id), measure())
+            usage, growth = await self._quotas.usage_beside(self._bucket.id, measure)
             try:
                 check_growth(self._bucket, usage, growth)
             except QuotaExceeded:

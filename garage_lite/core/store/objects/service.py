@@ -122,8 +122,8 @@ class Objects:
         if request.guard is not None:
             await self.check_early(request.bucket, request.key, body.size, request.guard)
         with self._storage.quotas.reservation(request.bucket) as reservation:
-            # Sending a small body costs less than another round trip.
-            if self._tables.single_node or body.size is None or body.size > self._inline_bytes:
+            # Reading a small body costs less than another check.
+            if body.size is None or body.size > self._inline_bytes:
                 request = request._replace(body=await reservation.cover(body, growth_at))
             return await self.put(request, reservation)
 
