@@ -22,6 +22,7 @@ ELSEWHERE = {
     "doctor": "test_doctor.py, over stopped nodes",
     "server": "the node that all this runs against",
     "node join": "test_join.py, with two nodes",
+    **dict.fromkeys(("loss list", "loss accept"), "tests/e2e/test_losses.py"),
     **dict.fromkeys(
         ("events", "troubles", "recovery-kit create", "recovery-kit restore"),
         "test_troubles.py, and that of tests/cluster where a node breaks",
