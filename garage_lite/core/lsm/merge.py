@@ -100,6 +100,17 @@ def in_ranges(key: bytes, ranges: Sequence[Range]) -> bool:
     return any(start <= key < end for start, end in ranges)
 
 
+def coalesced(ranges: Sequence[Range]) -> list[Range]:
+    """Return the fewest ranges that cover the same keys, in ascending order."""
+    found: list[Range] = []
+    for start, end in sorted(ranges):
+        if found and start <= found[-1][1]:
+            found[-1] = found[-1][0], max(end, found[-1][1])
+        elif start < end:
+            found.append((start, end))
+    return found
+
+
 def without_ranges(batches: Iterator[Batch], ranges: Sequence[Range]) -> Iterator[Batch]:
     """Yield the batches without the rows in any of `ranges`."""
     for keys, values in batches:

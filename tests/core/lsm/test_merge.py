@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.lsm.memtable import Batch
-from garage_lite.core.lsm.merge import merge, reblock, without_deletions, without_ranges
+from garage_lite.core.lsm.merge import coalesced, merge, reblock, without_deletions, without_ranges
 
 Rows = dict[bytes, bytes | None]
 keys = st.binary(min_size=1, max_size=2)
@@ -43,6 +43,9 @@ def test_the_newest_source_wins(sources: list[tuple[Rows, int]]) -> None:
 def test_ranges_are_left_out(rows: Rows, size: int, ranges: list[tuple[bytes, bytes]]) -> None:
     kept = {k: v for k, v in rows.items() if not any(s <= k < e for s, e in ranges)}
     assert collected(without_ranges(batches(rows, size), ranges)) == sorted(kept.items())
+    fewest = coalesced(ranges)
+    assert collected(without_ranges(batches(rows, size), fewest)) == sorted(kept.items())
+    assert all(one[1] < other[0] for one, other in zip(fewest, fewest[1:], strict=False))
 
 
 @given(tables, st.integers(1, 5), st.sets(keys))

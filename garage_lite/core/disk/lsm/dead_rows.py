@@ -18,7 +18,7 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.dead_rows import DeadEstimate
 from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
-from garage_lite.core.lsm.merge import in_ranges
+from garage_lite.core.lsm.merge import coalesced, in_ranges
 
 SAMPLED_BLOCKS: Final = 48
 _CACHE_BYTES: Final = MIB
@@ -31,6 +31,7 @@ class DeadRows:
     def __init__(self, files: LiveFiles, entry: SSTableEntry, on_read: Callable[[], None]) -> None:
         sstables = files.manifest.sstables
         place = sstables.index(entry)
+        self._drops = coalesced(entry.drops)
         self._entry = entry
         self._file = files.opened[entry.number]
         self._newer = SSTableSet(sstables[:place], files.opened, files.suffix_bytes)
@@ -39,7 +40,7 @@ class DeadRows:
         self._lookups = ReadContext(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES), on_read)
 
     def _is_dead(self, key: bytes, value: bytes | None) -> bool:
-        if key < self._entry.low or (self._entry.drops and in_ranges(key, self._entry.drops)):
+        if key < self._entry.low or (self._drops and in_ranges(key, self._drops)):
             return True
         try:
             if self._newer.get(key, self._lookups) is not ABSENT:

@@ -37,9 +37,9 @@ from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import KIB, MEMORY_ROW_CACHE, MIB
 from garage_lite.core.lsm.bloom import CheckedFilter, key_hash, probe
 from garage_lite.core.lsm.cache import ByteCache
-from garage_lite.core.lsm.manifest import SSTableEntry
+from garage_lite.core.lsm.manifest import Range, SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
-from garage_lite.core.lsm.merge import in_ranges, without_ranges
+from garage_lite.core.lsm.merge import coalesced, in_ranges, without_ranges
 from garage_lite.core.lsm.parity import Header
 from garage_lite.core.lsm.sstable import (
     BLOCK_HANDLE,
@@ -461,18 +461,27 @@ class LiveSSTable:
     """A live SSTable: its file, and the manifest entry that says which of its rows are still
     valid."""
 
-    __slots__ = ("_drops", "_low", "entry", "opened")
+    __slots__ = ("_coalesced", "_drops", "_low", "entry", "opened")
 
     def __init__(self, opened: SSTableFile, entry: SSTableEntry) -> None:
         self.opened = opened
         self.entry = entry
         self._low = max(entry.low, entry.first)
         self._drops = entry.drops
+        self._coalesced: list[Range] | None = None
+
+    def _dropped(self) -> list[Range]:
+        """Return the dropped ranges. A node that recovers drops thousands of adjacent ones."""
+        if self._coalesced is None:
+            self._coalesced = coalesced(self._drops)
+        return self._coalesced
 
     def get(self, key: bytes, context: ReadContext) -> bytes | None:
         """Return the value, None for a deletion, or ABSENT. Raises DamagedRow."""
         absent: bytes | None = ABSENT
-        if not self._low <= key <= self.entry.last or in_ranges(key, self._drops):
+        if not self._low <= key <= self.entry.last or (
+            self._drops and in_ranges(key, self._dropped())
+        ):
             return absent
         prefix, suffixes, values = self.opened.find(key, context)
         if not key.startswith(prefix):
@@ -485,10 +494,10 @@ class LiveSSTable:
         return absent
 
     def blocks(self, start: bytes, end: bytes | None, context: ReadContext) -> Iterator[Batch]:
-        if end is not None and any(low <= start and end <= high for low, high in self._drops):
+        if end is not None and any(low <= start and end <= high for low, high in self._dropped()):
             return iter(())  # skip the read: damage within a dropped range is harmless
         batches = self.opened.blocks(max(start, self._low), end, context)
-        return without_ranges(batches, self._drops) if self._drops else batches
+        return without_ranges(batches, self._dropped()) if self._drops else batches
 
     def read_into(
         self,
