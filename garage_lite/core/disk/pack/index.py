@@ -119,8 +119,26 @@ class PackIndex:
                     found.append(Record(block, decode_location(value)))
         except DamagedRow:
             self.is_damaged = True
-            return leaf, found
+            return leaf if found else self._last_damaged_leaf(leaf), found
         return (leaf, found) if found else None
+
+    def _last_damaged_leaf(self, leaf: int) -> int:
+        """Find the end of a damaged range, which in a small index spans thousands of leaves."""
+        step = 1
+        while step:
+            if leaf + step < LEAVES and not self._is_readable(leaf + step):
+                leaf, step = leaf + step, step * 2
+            else:
+                step //= 2
+        return leaf
+
+    def _is_readable(self, leaf: int) -> bool:
+        start = location_row(leaf.to_bytes(2, "big"))
+        try:
+            next(iter(self._replica.durable.scan(start, after_prefix(start))), None)
+        except DamagedRow:
+            return False
+        return True
 
     async def update(self, decide: Callable[[], Sequence[Change]]) -> None:
         """Durably write the changes that `decide` returns. No other write comes between the two.
