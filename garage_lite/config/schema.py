@@ -7,7 +7,6 @@ and key. This module does not know where secrets come from or which keys depend 
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
@@ -119,6 +118,8 @@ def ignored_keys(table: Mapping[str, Any]) -> list[str]:
 def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
     """Return a suggestion for an unknown key, or "" if it resembles no known key."""
     known = [*keys, *(() if section else SECTIONS)]
+    import difflib  # imported late: only a mistyped key needs it
+
     close = difflib.get_close_matches(name, known, n=1, cutoff=TYPO_SIMILARITY)
     homes = [home for home, others in SECTIONS.items() if name in others]
     if section and name in ROOT_KEYS:

@@ -35,3 +35,10 @@ def test_a_node_that_hangs_as_it_stops_ends_in_time() -> None:
             process.kill()
     assert process.returncode == 0
     assert b"did not stop in time" in told
+
+
+def test_a_node_starts_without_the_pages_of_the_console():
+    code = "import sys, garage_lite.server.main; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert "garage_lite.web.console.app" in loaded
+    assert not [name for name in loaded if ".console.wizard" in name or name == "statistics"]

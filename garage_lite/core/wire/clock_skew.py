@@ -12,7 +12,7 @@ several peers.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -77,6 +77,12 @@ def assess_clock(
             ClockState.INSANE, f"{differs}: writes are paused until it is corrected."
         )
     return ClockAssessment(ClockState.SKEWED, f"{differs}: correct it.")
+
+
+def median(values: Iterable[float]) -> float:
+    """Like `statistics.median`, whose import would take a quarter of a MiB."""
+    ordered = sorted(values)
+    return (ordered[len(ordered) // 2] + ordered[(len(ordered) - 1) // 2]) / 2
 
 
 def nearest_median(values: Sequence[int]) -> int:

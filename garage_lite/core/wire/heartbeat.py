@@ -11,8 +11,9 @@ microseconds.
 from __future__ import annotations
 
 from collections import deque
-from statistics import median
 from typing import Final
+
+from garage_lite.core.wire.clock_skew import median
 
 SAMPLES: Final = 11
 SKEW_SAMPLES: Final = 5
@@ -69,7 +70,7 @@ class Heartbeat:
 
     def round_trip_us(self, now_us: int) -> float:
         """Return the estimated round-trip time, or infinity if it is unknown."""
-        usual = float(median(self._round_trips)) if self._round_trips else float("inf")
+        usual = median(self._round_trips) if self._round_trips else float("inf")
         waited = 0 if self._sent_at_us is None else now_us - self._sent_at_us
         return max(usual, waited)
 

@@ -17,10 +17,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
-from collections.abc import Iterable, Mapping
-from functools import partial
-from typing import Final
+from functools import cache, partial
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from aiohttp import web
@@ -30,30 +28,7 @@ from garage_lite.web.admin import manual
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
 from garage_lite.web.admin.service import OBSERVER, TRUSTED, Observer
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
-from garage_lite.web.console.handlers import (
-    addresses,
-    audit,
-    backups,
-    endpoints,
-    home,
-    host,
-    login,
-    pairing,
-    pairing_server,
-    traffic,
-    update,
-)
-from garage_lite.web.console.objects import (
-    archive,
-    browse,
-    download,
-    links,
-    move,
-    share,
-    sorted_listing,
-    uploads,
-    versions,
-)
+from garage_lite.web.console.handlers import audit, login
 from garage_lite.web.console.state.context import (
     HEADERS,
     MARKER_HEADER,
@@ -61,47 +36,16 @@ from garage_lite.web.console.state.context import (
     AccessLevel,
     Console,
     RequestContext,
-    Route,
     as_json,
 )
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
-from garage_lite.web.console.wizard import (
-    add_disk,
-    backup_choice,
-    bucket,
-    claim,
-    cluster,
-    connect,
-    location,
-    offline_jobs,
-    restore,
-    storage,
-)
 from garage_lite.web.http.redaction import redacted
 
-log = logging.getLogger(__name__)
+if TYPE_CHECKING:
+    from garage_lite.web.console.routes import Routes
 
-_SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
-_OBJECTS: Final = (archive, browse, download, links, move, share, sorted_listing, uploads, versions)
-MODULES: Final = (
-    home,
-    login,
-    *_SETUP,
-    *_OBJECTS,
-    traffic,
-    endpoints,
-    pairing,
-    pairing_server,
-    update,
-    host,
-    addresses,
-    add_disk,
-    offline_jobs,
-    backups,
-    audit,
-)
-"""The handler modules. Each defines ROUTES."""
+log = logging.getLogger(__name__)
 
 _ADMIN_PATHS: Final = ("/health", "/check", "/metrics")
 _ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
@@ -127,46 +71,11 @@ _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 to ASCII."""
 
 
-class Routes:
-    """The routes of all modules, indexed by path."""
+@cache
+def _load_routes() -> Routes:
+    from garage_lite.web.console.routes import ROUTES  # imported on first use, to save memory
 
-    def __init__(self, routes: Iterable[Route]) -> None:
-        self._exact: dict[str, dict[str, Route]] = {}
-        self._patterns: dict[str, tuple[re.Pattern[str], dict[str, Route]]] = {}
-        for route in routes:
-            if "{" not in route.path:
-                self._exact.setdefault(route.path, {})[route.method] = route
-                continue
-            _, methods = self._patterns.setdefault(route.path, (_pattern(route.path), {}))
-            methods[route.method] = route
-
-    def find(self, method: str, path: str) -> tuple[Route, Mapping[str, str]]:
-        """Return the matching route and its path parameters. Raises AdminError if the path is
-        unknown or does not support the method."""
-        method = "GET" if method == "HEAD" else method
-        methods, parts = self._exact.get(path), {}
-        if methods is None:
-            for pattern, candidates in self._patterns.values():
-                match = pattern.fullmatch(path)
-                if match is not None:
-                    methods, parts = candidates, match.groupdict()
-                    break
-            else:
-                raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
-        if method not in methods:
-            raise WrongMethod(path, next(iter(methods)))
-        return methods[method], parts
-
-
-def _pattern(path: str) -> re.Pattern[str]:
-    parts = re.split(r"\{(\w+)(\*?)\}", path)
-    text = re.escape(parts[0])
-    for name, rest, after in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
-        text += f"(?P<{name}>{'.*' if rest else '[^/]+'}){re.escape(after)}"
-    return re.compile(text, re.DOTALL)
-
-
-ROUTES: Final = Routes(route for module in MODULES for route in module.ROUTES)
+    return ROUTES
 
 
 async def serve(console: Console, request: web.BaseRequest) -> web.StreamResponse:
@@ -234,7 +143,9 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
     is_api = path in _ADMIN_PATHS or path.startswith(_ADMIN_PREFIXES)
     route = None
     if not is_api and not path.startswith("/static/"):
-        route, ctx.path_params = ROUTES.find(request.method, path)
+        if not _load_routes.cache_info().currsize:
+            await asyncio.to_thread(_load_routes)
+        route, ctx.path_params = _load_routes().find(request.method, path)
     https = console.node.admin.https if request.secure and console.node is not None else None
     refusal = console.origin_check.rejection(
         info,

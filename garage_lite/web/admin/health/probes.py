@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from statistics import median
 from typing import Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
@@ -27,6 +26,7 @@ from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
+from garage_lite.core.wire.clock_skew import median
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import (
     STATUS_FACT,
