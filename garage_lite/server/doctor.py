@@ -243,9 +243,9 @@ def _check_contents(
         result.has_other_copies = min(history.current.copies, history.current.data_copies) > 1
     _check_cluster_keys(offline_node, found, findings, result.has_other_copies)
     if (found.losses or found.manifest.damage) and not has_peers:
-        for key_id, row in lost_records(found).items():
+        for key_id, record in lost_records(found).items():
             findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
-            add([row])
+            add([record])
 
     def place_of_block(block: BlockHash) -> BlockPresence:
         if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):

@@ -172,7 +172,8 @@ async def accept_and_go_on(site: Site, expected: set[Name]) -> None:
     await site.accept_losses()
     await site.pass_time(EVERY_DELAY[3:])
     assert not keys(expected - await site.readable()), "accepting the loss has cost these"
-    if "check_backup" in await site.first.troubles():
+    # Backups stay incomplete for as long as an unreadable object is listed.
+    if expected == set(site.stored.objects) and "check_backup" in await site.first.troubles():
         await repair_backup(site)
     finished = await site.finish_upload()
     if expected == set(site.stored.objects):
