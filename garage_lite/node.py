@@ -393,7 +393,7 @@ def _block_store(
     losses: LossTracker,
 ) -> BlockStore:
     def complete(block: BlockHash) -> bool:
-        return recovering.knows_references(block) and losses.allows_deletion(block, store.entry)
+        return recovering.knows_references(block) and not losses.is_in_doubt
 
     locks, leases = BlockLocks(), BlockLeases()
     store = BlockStore(replica, tables, files, clock, locks, leases, layout.owns_block, complete)
@@ -488,7 +488,7 @@ async def _report_repairs(metadata: MetadataStore, losses: LossRecord, clock: Cl
 def _connect_losses(
     losses: LossTracker, space: StorageSpace, layout: ClusterLayout, peers: Peers
 ) -> None:
-    space.has_loss = lambda: losses.record.has_metadata_loss
+    space.has_loss = lambda: losses.is_in_doubt
     if isinstance(peers, Mesh):
         peers.publish_fact(LOSS_FACT, lambda: losses.has_lost_rows)
         losses.peer_has_lost_rows = lambda: any(

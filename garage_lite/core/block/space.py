@@ -51,11 +51,15 @@ def advice(*, freeing: bool, old_nodes: bool, has_loss: bool = False) -> str:
     cannot report its reads, so that the data must be kept for the usual time. `has_loss` means
     that blocks are kept for an unaccepted loss.
     """
+    if has_loss:
+        return (
+            "Deleting objects frees no space until the owner accepts a loss and damaged metadata is"
+            " repaired: see `garage-lite troubles`."
+        )
     when = "ten minutes (a node runs an older version)" if old_nodes else "a minute"
     start = "Space will be freed shortly" if freeing else "Reads and deletes still work"
     space = (
         f"{start}: the space of deleted objects is usable within {when},"
         " unless a copy, a download or a backup still needs them."
     )
-    loss = " More space may be kept until the owner accepts a loss: see `garage-lite loss list`."
-    return space + _VERSIONS_STAY + has_loss * loss
+    return space + _VERSIONS_STAY

@@ -29,6 +29,9 @@ BUSY_POLL_SECONDS: Final = 1.0
 STEP_US: Final = 5_000
 STEP_ITEMS: Final = 256
 TRANQUILITY: Final = 2
+RECOUNT_US: Final = 30_000_000
+RECOUNT_FACTOR: Final = 100
+"""Deletions add to the kept blocks. The next count waits this many times as long as one takes."""
 
 
 class LossWorker:
@@ -55,6 +58,7 @@ class LossWorker:
         self._pace = Tranquilizer()
         self._walk: AsyncIterator[None] | None = None
         self._round = tracker.round
+        self._recount_us = 0
         self._checked_round: int | None = None
         """The round in which the running presence check was started, if this worker started it."""
 
@@ -77,8 +81,6 @@ class LossWorker:
 
     async def _update(self) -> None:
         await self.tracker.update()
-        if self.tracker.is_in_doubt:
-            self.tracker.is_short_of_space = await self._store.files.space.is_short()
         await self._lost_blocks.update(is_checking=self._is_checking())
         if not self._is_checking() and (count := await self._lost_blocks.restored_count()):
             self.tracker.note_recovery(f"missing blocks: {count}")
@@ -116,7 +118,7 @@ class LossWorker:
             if not tracker.is_in_doubt:
                 async for _ in self._release_blocks():
                     yield
-            elif tracker.kept is None:
+            elif tracker.kept is None or self._store.clock.monotonic_us() >= self._recount_us:
                 async for _ in self._count_blocks():
                     yield
         try:
@@ -153,11 +155,14 @@ class LossWorker:
 
     async def _count_blocks(self) -> AsyncIterator[None]:
         count = size = 0
+        begun_us = self._store.clock.monotonic_us()
         async for blocks in unreferenced_blocks(self._store):
             count += len(blocks)
             size += sum(self._store.files.stored_size(block) or 0 for block in blocks)
             yield
         self.tracker.kept = count, size
+        now_us = self._store.clock.monotonic_us()
+        self._recount_us = now_us + max(RECOUNT_US, RECOUNT_FACTOR * (now_us - begun_us))
 
     async def _release_blocks(self) -> AsyncIterator[None]:
         """Queue the blocks that nothing refers to for deletion after the usual delay."""

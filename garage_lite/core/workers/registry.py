@@ -97,7 +97,7 @@ class Workers:
         self.runner.add(self.drain)
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
         self._add_table_workers(blocks, sync, state, node, boot, losses.is_any_in_doubt)
-        self._add_space_workers(blocks, sync, state, losses.holds_packs)
+        self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
         self.losses = LossWorker(
             losses,
             LostBlocks(self.resync, losses.record, state),

@@ -268,7 +268,26 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
     simulate(test)
 
 
-def test_a_full_node_frees_what_is_deleted_and_the_rest_on_acceptance() -> None:
+def test_a_deletion_keeps_blocks_that_newer_metadata_needs() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put(sim, 0, BLOCK)
+        saved = await stopped_copy(sim)
+        await put(sim, 1, 100)
+        await sim.stop()
+        newest = contents(sim.files, METALOG)
+        put_back(sim.files, saved)
+        await start(sim)
+        await delete(sim, 0)
+        await asyncio.sleep(PAST_DELAYS)
+        assert running(sim).background.losses.tracker.kept == (1, BLOCK)
+        await go_back(sim, newest)
+        assert await get(sim, 0) == content(0, BLOCK)
+
+    simulate(test)
+
+
+def test_a_full_node_frees_nothing_before_acceptance() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
         await limit(sim)
@@ -281,7 +300,7 @@ def test_a_full_node_frees_what_is_deleted_and_the_rest_on_acceptance() -> None:
             await put(sim, 99, 8 * BLOCK)
         await delete(sim, 0)
         await asyncio.sleep(120)
-        assert len(stored_blocks(sim)) == count - 4
+        assert len(stored_blocks(sim)) == count
         await accept(sim)
         await cluster.until(lambda: len(stored_blocks(sim)) == 4, 60)
 

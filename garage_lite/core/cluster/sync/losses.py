@@ -3,9 +3,9 @@
 A possible loss of rows is recorded at once. If the peers then restore every shard, it is removed
 again. Otherwise it becomes final, and stays until the owner accepts it.
 
-While the metadata is in doubt, the absence of a row proves nothing. No block is removed for lack of
-a reference, and the workers that act on absent or outdated rows are paused. A block whose last
-reference is deleted after the loss still goes, once the lost references have been restored.
+While the metadata is in doubt, the absence of a row proves nothing, and neither does the deletion
+of a block's last reference: a lost row may have held another. No block is removed, no pack is
+compacted, and the workers that act on absent or outdated rows are paused.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from garage_lite.core.block.resync import ResyncEntry
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
@@ -28,7 +27,6 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX
 from garage_lite.core.errors import DamagedRow, NodeError
 from garage_lite.core.health.losses import ACCEPTED_STATE, METADATA_KINDS, Loss, LossKind, without
-from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Clock
 
 log = logging.getLogger(__name__)
@@ -65,8 +63,6 @@ class LossTracker:
     ) -> None:
         self.record = record
         self.peer_has_lost_rows: Callable[[], bool] = lambda: False
-        self.is_short_of_space = False
-        """Updated only while the metadata is in doubt."""
         self.changed = asyncio.Event()
         """Set when there is something new to report. The health monitor clears it."""
         self.kept: tuple[int, int] | None = None
@@ -114,30 +110,6 @@ class LossTracker:
     def is_any_in_doubt(self) -> bool:
         """Return whether a row that a quorum read does not find may have been lost."""
         return self.is_in_doubt or self.peer_has_lost_rows()
-
-    def allows_deletion(
-        self, block: BlockHash, entry_of: Callable[[BlockHash], ResyncEntry | None]
-    ) -> bool:
-        """Return whether a block may be removed if it has no reference.
-
-        In doubt, only the deletion of a reference sets `unreferenced_since_us`.
-        """
-        if not self.is_in_doubt:
-            return True
-        if not self._has_references():
-            return False
-        found = entry_of(block)
-        began_us = 1000 * max((loss.at_ms for loss in self._final()), default=0)
-        return found is not None and found.unreferenced_since_us > began_us
-
-    def holds_packs(self) -> bool:
-        """Return whether no pack may be compacted. A node that needs the space goes on, because
-        compaction keeps every indexed block."""
-        return self.is_in_doubt and not (self.is_short_of_space and self._has_references())
-
-    def _has_references(self) -> bool:
-        """Return whether every readable object has its references, although rows are lost."""
-        return FollowUp.RESTORE_REFERENCES not in self.due and not self.is_undecided
 
     # --- noticing
 

@@ -63,7 +63,7 @@ class StorageSpace:
         self.has_old_peers: Callable[[], bool] = lambda: False
         """Returns whether a node of the cluster cannot take part in early deletion."""
         self.has_loss: Callable[[], bool] = lambda: False
-        """Returns whether blocks without a reference are kept for an unaccepted loss."""
+        """Returns whether all blocks are kept because metadata may be lost."""
         self._state = state
         self._name = name
         self._block_bytes = block_bytes
@@ -189,7 +189,7 @@ class StorageSpace:
     @property
     def freeing_minutes(self) -> int:
         """The time within which the space of deleted data comes back, or 0 if there is none."""
-        return (10 if self.has_old_peers() else 1) if self.is_freeing else 0
+        return (10 if self.has_old_peers() else 1) if self.is_freeing and not self.has_loss() else 0
 
     @property
     def is_freeing(self) -> bool:
