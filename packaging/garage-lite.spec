@@ -1,9 +1,11 @@
 # The one PyInstaller spec: a program that needs no Python on the machine it runs on, as one file for
 # those who download it and as a folder for packages and images.
-# PyInstaller runs it with Analysis, PYZ, EXE, COLLECT and SPECPATH in scope; packaging/builders/freezing.py
-# calls it.
+# PyInstaller runs it with Analysis, PYZ, EXE, COLLECT, SPECPATH and workpath in scope;
+# packaging/builders/freezing.py calls it.
 
 import ast
+import marshal
+from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 
 ROOT = Path(SPECPATH).parent
@@ -33,21 +35,28 @@ DATA = [
 ]
 
 
-def modules_that_need_their_docstrings_or_assertions():
-    """Our modules with an assertion, or with an error class, whose docstring is its message."""
-    classes, found = [], set()
-    for path in (ROOT / OURS).rglob("*.py"):
-        name = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
-        for node in ast.walk(ast.parse(path.read_bytes())):
-            if isinstance(node, ast.Assert) or getattr(node, "id", "") == "__debug__":
-                found.add(name)
-            elif isinstance(node, ast.ClassDef):
-                bases = {ast.unparse(base).rpartition(".")[2] for base in node.bases}
-                classes.append((name, node.name, bases))
-    errors = {"GarageLiteError"}
-    while subclasses := {name for _, name, bases in classes if bases & errors} - errors:
-        errors |= subclasses
-    return found | {module for module, name, _ in classes if name in errors}
+def lean_bytecode(name, path):
+    """Compile one of our modules without what only a reader needs, and return the file's path.
+
+    That is the annotations of functions, and the docstrings of functions and modules. Unlike
+    `python -OO`, this keeps assertions, and the docstrings of classes: an error's is its message.
+    """
+    tree = ast.parse(Path(path).read_bytes())
+    for node in ast.walk(tree):
+        is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        if is_function:
+            node.returns = None
+        elif isinstance(node, ast.arg):
+            node.annotation = None
+        if (is_function or node is tree) and ast.get_docstring(node) is not None:
+            node.body[0] = ast.copy_location(ast.Pass(), node.body[0])
+            if node is tree:  # Nothing may precede an import from __future__.
+                del node.body[0]
+    target = Path(workpath, "lean", name, Path(path).stem + ".pyc")
+    target.parent.mkdir(parents=True, exist_ok=True)
+    code = compile(tree, path, "exec", dont_inherit=True, optimize=0)
+    target.write_bytes(MAGIC_NUMBER + bytes(12) + marshal.dumps(code))
+    return str(target)
 
 
 analysis = Analysis(
@@ -60,11 +69,12 @@ analysis = Analysis(
 )
 # Before anything is appended: stripping a finished file would cut its archive off.
 options = {"name": "garage-lite", "console": True, "strip": True, "upx": False}
-# Where possible, modules are compiled as by `python -OO`: docstrings take 2 MiB of a node's memory.
-unoptimized = modules_that_need_their_docstrings_or_assertions()
+# Other modules are compiled as by `python -OO`. Docstrings take 2 MiB of a node's memory.
 modules = PYZ(
     [
-        (name, path, "PYMODULE-2" if kind == "PYMODULE" and name not in unoptimized else kind)
+        (name, lean_bytecode(name, path), kind)
+        if name.partition(".")[0] == OURS
+        else (name, path, "PYMODULE-2" if kind == "PYMODULE" else kind)
         for name, path, kind in analysis.pure
     ]
 )
