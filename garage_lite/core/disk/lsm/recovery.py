@@ -85,7 +85,10 @@ class Recovered:
 def write_manifest(files: Files, directory: str, manifest: LsmManifest) -> None:
     """Replace both copies of the manifest and return once they are durable."""
     content = encode_manifest(manifest)
+    is_first = not files.exists(f"{directory}/{MANIFEST}")
     _replace(files, f"{directory}/{MANIFEST}", content)
+    if is_first:  # After a power cut, a copy without a manifest would look like damage.
+        files.sync_directory(directory)
     _replace_copy(files, directory, content)
     files.sync_directory(directory)
 
