@@ -59,6 +59,7 @@ ELSEWHERE = {
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     **dict.fromkeys(("import", "import-status"), "tests/web/transfer/importing"),
     "bucket purge-writes": "test_bucket_purge.py",
+    "bucket max-retention": "test_vault_commands.py",
     "meta compact": "test_cluster_output.py",
     "appliance": "tests/e2e, in a browser",
     "caretaker": "tests/privileged/test_command.py, started as systemd does",

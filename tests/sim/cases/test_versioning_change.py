@@ -257,6 +257,8 @@ def test_enabling_without_a_replica_is_refused_and_changes_nothing(is_frozen: bo
             await scene.at(1, lambda node: node.objects.delete(scene.before, KEY))
         ) == DeleteResult()
         assert await state_of(scene) == Versioning.OFF
+        scene.cluster.thaw()
+        await asyncio.sleep(1)  # A thawed node first closes the links that have timed out.
         await scene.cluster.mend()
         await scene.set(2, Versioning.ENABLED)
         assert await state_of(scene) == Versioning.ENABLED

@@ -265,7 +265,7 @@ def test_what_is_left_behind_is_settled_for_all() -> None:
 def test_who_was_outbid_and_then_helps_another_is_not_outbid_by_itself() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 0, 1, 2)
-        higher = [w[2].next_timestamp() + 1_000, node_id(2)]
+        higher = [w[2].next_timestamp() + 1_000_000, node_id(2)]
         for node in (1, 2):
             await w.answer(2, node, PREPARE, [1, PREFIX, higher, None, b"", []])
         assert isinstance(await put_if_absent(w, 0, 8), PreconditionFailed)
