@@ -283,6 +283,10 @@ class Undecided(Unavailable):
     """The outcome of an earlier write is not known yet. Try again."""
 
 
+class ContentGone(Unavailable):
+    """the object just changed; try again"""
+
+
 class BucketClosing(Unavailable):
     """The bucket is being deleted if it is empty. Try again."""
 

@@ -88,7 +88,7 @@ def _with_objects(event: dict[str, Any]) -> str:
 def _description(problem: dict[str, Any]) -> list[str]:
     """Return the problem's sentence and, for a loss, what it means for which objects."""
     lines = [_sentence({**problem, "turn": "begun"})]
-    if "loss" in problem["detail"]:
+    if "objects" in problem["detail"]:
         lines.append(translate(LANGUAGE, f"alert.{problem['kind']}.safe"))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
     return lines

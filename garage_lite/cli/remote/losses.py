@@ -101,9 +101,12 @@ def _consequences(report: Report, kinds: set[str]) -> list[str]:
             blocks += f" ({count}, {format_size(size)})"
         if report["metadataDamaged"]:
             lines.append(f"{blocks} may be kept until `doctor --repair` has repaired the metadata.")
+            lines.append("Until then, lifecycle rules and other cleanups may stay paused.")
         else:
             lines.append(f"{blocks} are deleted after ten minutes, or sooner if space is short.")
-        lines.append("Lifecycle rules and other cleanups run again.")
+            lines.append("Lifecycle rules and other cleanups run again.")
+        if any(loss["objects"] for loss in report["losses"] if loss["kind"] in kinds):
+            lines.append("Unreadable objects stay in `troubles` until deleted or replaced.")
     if not report["saved"]:
         lines.append("The disk refuses to store this, so a restart may report the loss again.")
     return lines

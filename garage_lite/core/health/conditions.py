@@ -43,6 +43,8 @@ class ConditionKind(Enum):
     METADATA_OLDER = "metadata_older"
     WAL_DAMAGED = "wal_damaged"
     ROWS_LOST = "rows_lost"
+    OBJECTS_UNREADABLE = "objects_unreadable"
+    """Listed objects lack their content or their block lists, after an accepted loss."""
     LOSS_RECORD_DAMAGED = "loss_record_damaged"
     BAD_DATA_REPAIRED = "bad_data_repaired"
     DISK_LOW = "disk_low"
@@ -80,7 +82,12 @@ MOMENTARY: Final = frozenset(
 REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
 LOSES_COPIES: Final = frozenset(
-    {ConditionKind.DISK_FAILED, ConditionKind.BLOCKS_MISSING, ConditionKind.METADATA_DAMAGED}
+    {
+        ConditionKind.DISK_FAILED,
+        ConditionKind.BLOCKS_MISSING,
+        ConditionKind.METADATA_DAMAGED,
+        ConditionKind.OBJECTS_UNREADABLE,
+    }
 )
 """Kinds with which a node is not a complete replica."""
 FAILS_WRITES: Final = frozenset(
@@ -134,6 +141,11 @@ class HealthCondition:
         # An older release does not say so, and keeps the last 1 % of a disk free.
         is_full = self.kind is ConditionKind.DISK_FULL and self.detail.get("percent", 0) <= 1
         return self.kind in FAILS_WRITES or bool(self.detail.get(REFUSES_WRITES, is_full))
+
+    @property
+    def fails_reads(self) -> bool:
+        """Whether data is lost that no other node supplies, so that reads of it fail."""
+        return self.kind is ConditionKind.ROWS_LOST or bool(self.detail.get("objectCount"))
 
     @property
     def is_fault(self) -> bool:
@@ -196,8 +208,10 @@ class Observations:
     metadata_damaged: str | None = None
     losses: tuple[Loss, ...] = ()
     """The losses that the owner has yet to accept, and that no peer restores."""
+    unreadable: tuple[int, tuple[str, ...]] = (0, ())
+    """The number of listed objects whose rows are lost, and the first names."""
     kept_bytes: int | None = None
-    """The size of the blocks that are kept until then, if known."""
+    """The size of the blocks that are kept until the losses are accepted, if known."""
     recovery: tuple[int, str] | None = None
     """The time and the reason of a recent recovery from the peers."""
     skew_seconds: float = 0
@@ -373,6 +387,10 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         if loss.kind in METADATA_KINDS and observed.kept_bytes is not None:
             condition.detail["keptBytes"] = observed.kept_bytes
         yield condition
+    count, names = observed.unreadable
+    if count and not any(loss.kind in METADATA_KINDS and loss.objects for loss in observed.losses):
+        listed = {"name": name, "objects": list(names), "objectCount": count}
+        yield HealthCondition(ConditionKind.OBJECTS_UNREADABLE, me, listed)
     if observed.recovery is not None:
         detail = {"name": name, "at": observed.recovery[0], "reason": observed.recovery[1]}
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)

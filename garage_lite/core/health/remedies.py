@@ -165,6 +165,9 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield from _replacements(condition.node, situation)
         case ConditionKind.METADATA_DAMAGED:
             yield RemedyAction("doctor")
+        case ConditionKind.OBJECTS_UNREADABLE:
+            yield RemedyAction("recover_from_backup")
+            yield RemedyAction("replace_or_delete")
         case ConditionKind.BLOCKS_MISSING:
             yield RemedyAction("bring_back")
             yield RemedyAction("see_hurt_files")

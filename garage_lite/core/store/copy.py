@@ -16,14 +16,14 @@ may keep the owner from deleting anything.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.disk.replica import Guard
-from garage_lite.core.errors import InvalidRange, NotAllowedHere, Unavailable
+from garage_lite.core.errors import ContentGone, InvalidRange, NotAllowedHere
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
@@ -156,7 +156,7 @@ class _StreamBody:
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         if size != self.size:
-            raise Unavailable("the source of the copy changed; try again")
+            raise ContentGone("the source of the copy changed; try again")
         return Checksum(self._digest, digests[self._digest]) if self._digest else None
 
 
@@ -189,13 +189,17 @@ class Copies:
         encryption = await self._shared_encryption(request, source)
         needs_cipher = encryption is None and _is_encrypted(request, source)
         if needs_cipher or (kept.algorithm if kept else None) != algorithm:
-            return await self._copy_by_rewriting(request, source, headers, algorithm), source
+            async with self._reporting_loss(request.source, source):
+                return await self._copy_by_rewriting(request, source, headers, algorithm), source
         meta = ObjectMeta(headers, kept, encryption)
         is_inline = source.kind is VersionKind.INLINE
         is_exempt = request.is_restore and may_hold_locks(request.bucket)
-        async with self._storage.quotas.reserving(
-            None if is_exempt else request.bucket,
-            partial(self._growth, request, source, meta),
+        async with (
+            self._reporting_loss(request.source, source),
+            self._storage.quotas.reserving(
+                None if is_exempt else request.bucket,
+                partial(self._growth, request, source, meta),
+            ),
         ):
             version = await (self._copy_inline if is_inline else self._share_blocks)(
                 request, source, meta
@@ -229,10 +233,22 @@ class Copies:
             request.bucket.id, request.key, request.upload_id
         )
         encrypted = source.meta.encryption is not None or target is not None
-        if start < end and source.kind is not VersionKind.INLINE and not encrypted:
-            return await put(SharedRange(self._storage, request.source.bucket, source, start, end))
-        async with aclosing(await self._read(request.source, source, start, end)) as stream:
-            return await put(_StreamBody(stream, end - start, None))
+        async with self._reporting_loss(request.source, source):
+            if start < end and source.kind is not VersionKind.INLINE and not encrypted:
+                bucket = request.source.bucket
+                return await put(SharedRange(self._storage, bucket, source, start, end))
+            async with aclosing(await self._read(request.source, source, start, end)) as stream:
+                return await put(_StreamBody(stream, end - start, None))
+
+    @asynccontextmanager
+    async def _reporting_loss(
+        self, source: CopySource, version: ObjectVersion
+    ) -> AsyncIterator[None]:
+        try:
+            yield
+        except ContentGone:
+            await self._objects.check_not_lost(source.bucket, source.key, version)
+            raise
 
     async def _source(self, source: CopySource) -> ObjectVersion:
         version = await find(self._storage.tables, source.bucket, source.key, source.version_id)
@@ -332,7 +348,7 @@ class Copies:
         tables = self._storage.tables
         content = await tables.get(inline_row(request.source.bucket, source.id))
         if content is None:
-            raise Unavailable("the source of the copy changed; try again")
+            raise ContentGone("the source of the copy changed; try again")
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         return await commit_version(
             self._storage,
@@ -394,7 +410,7 @@ class Copies:
                 page = []
         await writer.share(page, overhead)
         if writer.size != source.size:
-            raise Unavailable("the source of the copy changed; try again")
+            raise ContentGone("the source of the copy changed; try again")
 
 
 def _is_encrypted(request: CopyRequest, source: ObjectVersion) -> bool:
@@ -446,7 +462,7 @@ async def _runs_of(
         return [(DataId(version.id), version.size)]
     runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
     if sum(size for _, size in runs) != version.size:
-        raise Unavailable("the source of the copy changed; try again")
+        raise ContentGone("the source of the copy changed; try again")
     return runs
 
 
@@ -461,7 +477,7 @@ async def _blocks_of(
                 span.block async for span in data_spans(storage, bucket, data, overhead, 0, size)
             ]
         except RowsGone as error:
-            raise Unavailable("the source of the copy changed; try again") from error
+            raise ContentGone("the source of the copy changed; try again") from error
 
     runs = [(data, size) for data, size in await _runs_of(storage, bucket, version) if size]
     if version.size > PUT_BYTES_MAX:  # Its block lists may not fit in memory.
@@ -470,7 +486,7 @@ async def _blocks_of(
                 async for span in data_spans(storage, bucket, data, overhead, 0, size):
                     yield span.block
         except RowsGone as error:
-            raise Unavailable("the source of the copy changed; try again") from error
+            raise ContentGone("the source of the copy changed; try again") from error
         return
     async for blocks in map_bounded(listed, runs):
         for block in blocks:

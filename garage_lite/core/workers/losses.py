@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
@@ -12,10 +12,13 @@ from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker, reportable
 from garage_lite.core.errors import DiskFull, NodeError
+from garage_lite.core.health.conditions import OBJECTS_SHOWN_MAX
 from garage_lite.core.health.losses import METADATA_KINDS, OBJECTS_MAX, Loss, LossKind
+from garage_lite.core.model.rowkeys import bucket_of, object_name_of_prefix
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
 from garage_lite.core.workers.block.references import (
+    object_name,
     restore_references,
     unreadable_objects,
     unreferenced_blocks,
@@ -80,6 +83,7 @@ class LossWorker:
         return await self.tracker.accept(kinds)
 
     async def _update(self) -> None:
+        await self._forget_readable()
         await self.tracker.update()
         await self._lost_blocks.update(is_checking=self._is_checking())
         if not self._is_checking() and (count := await self._lost_blocks.restored_count()):
@@ -112,6 +116,11 @@ class LossWorker:
                 yield
             if tracker.round == begun:
                 tracker.due.discard(FollowUp.RESTORE_REFERENCES)
+        if FollowUp.FIND_UNREADABLE in tracker.due:
+            async for _ in self._find_unreadable():
+                yield
+            if tracker.round == begun:
+                tracker.due.discard(FollowUp.FIND_UNREADABLE)
         if FollowUp.CHECK_BLOCKS in tracker.due:
             self._follow_presence_check()
         if FollowUp.RELEASE_BLOCKS in tracker.due and not self._store.files.is_indexing:
@@ -135,23 +144,48 @@ class LossWorker:
             self.tracker.due.discard(FollowUp.CHECK_BLOCKS)
 
     async def _restore_references(self) -> AsyncIterator[None]:
-        restored = count = 0
+        restored = 0
         async for some in restore_references(self._store):
             restored += some
             yield
         if restored:
             log.warning("%s restored.", format_count(restored, "lost block reference"))
-        names: list[str] = []
-        async for name in unreadable_objects(self._store.tables):
-            count += name is not None
-            if name is not None and len(names) < OBJECTS_MAX:
-                names.append(name)
+
+    async def _find_unreadable(self) -> AsyncIterator[None]:
+        prefixes: list[bytes] = []
+        count = 0
+        async for prefix in unreadable_objects(self._store.tables):
+            count += prefix is not None
+            if prefix is not None and len(prefixes) < OBJECTS_MAX:
+                prefixes.append(prefix)
             yield
+        self.tracker.unreadable = count, prefixes[:OBJECTS_SHOWN_MAX]
         record = self.tracker.record
         kind = next((loss.kind for loss in record.open if loss.kind in METADATA_KINDS), None)
-        if kind is not None and names:
-            await record.record(Loss(kind, 0, (), tuple(names), count))
+        if kind is not None and prefixes:
+            await record.record(Loss(kind, 0, (), self._names(prefixes), count))
+        self.tracker.changed.set()
+
+    async def _forget_readable(self) -> None:
+        """Drop the unreadable objects that have been replaced or deleted."""
+        count, before = known = self.tracker.unreadable
+        left = [one async for one in unreadable_objects(self._store.tables, before) if one]
+        if left != before and known is self.tracker.unreadable:
+            self.tracker.unreadable = count - len(before) + len(left), left
             self.tracker.changed.set()
+            if count > len(before):
+                self.tracker.due.add(FollowUp.FIND_UNREADABLE)
+
+    def unreadable(self) -> tuple[int, tuple[str, ...]]:
+        """Return the number of listed objects whose rows are lost, and the first names."""
+        count, prefixes = self.tracker.unreadable
+        return count, self._names(prefixes)
+
+    def _names(self, prefixes: Iterable[bytes]) -> tuple[str, ...]:
+        rows = self._store.tables.durable()
+        return tuple(
+            object_name(rows, bucket_of(one), object_name_of_prefix(one)) for one in prefixes
+        )
 
     async def _count_blocks(self) -> AsyncIterator[None]:
         count = size = 0

@@ -79,7 +79,9 @@ async def serve_link(context: S3Context, request: S3Request) -> HttpResponse:
     if request.method == "HEAD":
         reply.length = end - start
     else:
-        await attach_content(reply, context.objects, bucket.id, version, start, end)
+        await attach_content(
+            reply, context.objects, bucket.id, link.key.encode(), version, start, end
+        )
     return reply
 
 

@@ -90,7 +90,7 @@ async def serve_page(
         reply.status = 206
         headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
     if request.with_content:
-        await attach_content(reply, objects, bucket, version, start, end)
+        await attach_content(reply, objects, bucket, request.key, version, start, end)
     else:
         reply.length = end - start
     return reply

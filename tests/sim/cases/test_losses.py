@@ -527,5 +527,50 @@ def test_listed_objects_whose_rows_are_gone_are_named() -> None:
         await sim.run(lambda node: node.losses.record(Loss(LossKind.DAMAGED_WAL, 1)))
         await asyncio.sleep(15)
         assert named(sim, LossKind.DAMAGED_WAL) == {0, 1}
+        await accept(sim)
+        await sim.run(lambda node: node.metadata.flush())
+        await sim.stop()
+        await sim.start()
+        assert unreadable(sim) == (2, {0, 1})
+        await put(sim, 0, 100)
+        await asyncio.sleep(10)
+        assert unreadable(sim) == (1, {1})
+        await delete(sim, 1)
+        await asyncio.sleep(10)
+        assert unreadable(sim) == (0, set())
+
+    def unreadable(sim: SimNode) -> tuple[int, set[int]]:
+        count, names = running(sim).background.losses.unreadable()
+        return count, {int(name.rpartition("/")[2]) for name in names}
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("restarts_first", [False, True])
+def test_accepted_damage_is_known_after_a_restart(restarts_first: bool) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put(sim, 100, BLOCK)
+        await put_all(sim, range(60), 2500)
+        await sim.run(lambda node: node.metadata.compact())
+        await sim.stop()
+        for path, inode in sim.files.disk.paths().items():
+            if "/parity-" in path:
+                sim.files.remove(path)
+            elif "/segment-" in path and content(30, 100) in inode.content:
+                sim.files.rot(path, inode.content.index(content(30, 100)))
+        await start(sim)
+        await sim.run(lambda node: node.metadata.scrub())
+        await asyncio.sleep(10)
+        assert kinds(sim) == {LossKind.DAMAGED_METADATA}
+        if restarts_first:
+            await restart(sim)
+        await accept(sim)
+        await sim.stop()
+        await sim.start()
+        assert running(sim).metadata.sstable_damage and not kinds(sim)
+        await delete(sim, 100)
+        await asyncio.sleep(PAST_DELAYS)
+        assert len(stored_blocks(sim)) == 1
 
     simulate(test)

@@ -35,9 +35,10 @@ LOSS_FACT: Final = "lostRows"
 """The mesh fact with which a node tells its peers that rows are lost."""
 _ROW: Final = "losses"
 """[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
-kinds of the final losses of rows]. The kinds stand in for the record if its file is deleted."""
+kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects]. The
+kinds stand in for the record if its file is deleted."""
 _TAG: Final = 1
-_NOTHING: Final = encode(_TAG, [[], [], None, []])
+_NOTHING: Final = encode(_TAG, [[], [], None, [], [], [0, []]])
 _SETTLED_MAX: Final = 256
 
 
@@ -47,6 +48,7 @@ class FollowUp(Enum):
     RESTORE_REFERENCES = "references"
     CHECK_BLOCKS = "blocks"
     RELEASE_BLOCKS = "release"
+    FIND_UNREADABLE = "unreadable"
 
 
 class LossTracker:
@@ -75,7 +77,13 @@ class LossTracker:
         with suppress(DamagedRow):  # the damage is a loss, which requests every follow-up
             self._saved = state.get(_ROW) or _NOTHING
         self._is_first_run = self._saved is _NOTHING
-        due, settled, recovery, kinds = decode(self._saved, _TAG)[:4]
+        due, settled, recovery, kinds, *more = decode(self._saved, _TAG)
+        damaged, unreadable = (more or decode(_NOTHING, _TAG)[4:])[:2]
+        self._damaged: list[str] = damaged
+        """The SSTables that the last run knew to be damaged."""
+        self.unreadable: tuple[int, list[bytes]] = tuple(unreadable)
+        """The number of listed objects whose rows are lost, and the prefixes of the first ones.
+        Accepting the loss does not change them."""
         self._forgotten = [each for each in LossKind if record.is_new and each.value in kinds]
         self.due = {each for each in FollowUp if each.value in due}
         self.last_recovery: tuple[int, str] | None = recovery and tuple(recovery)
@@ -120,10 +128,15 @@ class LossTracker:
         repaired it at some time. That of release ee5fa55e did not restore references.
         """
         if was_repaired and self._is_first_run:
-            self.due |= {FollowUp.RESTORE_REFERENCES, FollowUp.CHECK_BLOCKS}
+            self.due |= set(FollowUp) - {FollowUp.RELEASE_BLOCKS}
         for kind in self._forgotten:
             detail = "it was reported before, and has not been accepted"
             await self.record.record(Loss(kind, self._now_ms(), (detail,), is_final=True))
+        if self.unreadable[0]:
+            self.due.add(FollowUp.FIND_UNREADABLE)
+        # The store forgets damage at a restart, until a read meets it again.
+        known = self.record.get(LossKind.DAMAGED_METADATA)
+        await self._store.verify({*self._damaged, *map(_file_of, known.details if known else ())})
         is_new = await self._record_damage()
         if older is not None:
             is_new |= await self._add(LossKind.OLDER_METADATA, older)
@@ -256,7 +269,10 @@ class LossTracker:
         """Store the state if it has changed. After a failure, the next update tries again."""
         due = sorted(each.value for each in self.due)
         kinds = [loss.kind.value for loss in self._final()]
-        row = encode(_TAG, [due, self._settled, self.last_recovery, kinds])
+        damaged = [*map(_file_of, self._store.sstable_damage)] if self.has_lost_rows else []
+        row = encode(
+            _TAG, [due, self._settled, self.last_recovery, kinds, damaged, self.unreadable]
+        )
         if row != self._saved:
             try:
                 await self._state.set(_ROW, row)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Collection, Generator
 from concurrent.futures import Executor
 from typing import Final
 
@@ -101,6 +101,11 @@ class Scrubber:
         for sstable in list(self._live_files.opened.values()):
             await self._check(sstable, paced=paced)
         self._work.set()  # to retry what could not be written
+
+    async def check_named(self, names: Collection[str]) -> None:
+        for sstable in list(self._live_files.opened.values()):
+            if sstable.path.rpartition("/")[2] in names:
+                await self._check(sstable, paced=False)
 
     async def _run(self) -> None:
         while not self._stopping:

@@ -19,7 +19,7 @@ import errno
 import itertools
 import logging
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol
@@ -600,6 +600,10 @@ class MetadataStore:
         `status` reports what was repaired and what remains damaged.
         """
         await self._scrubber.check_all(paced=paced)
+
+    async def verify(self, names: Collection[str]) -> None:
+        """Like `scrub`, for the SSTables with these file names that still exist."""
+        await self._scrubber.check_named(names)
 
     async def report_repairs_to(self, listener: Listener) -> None:
         """Pass `listener` a description of each repair, beginning with those since startup."""

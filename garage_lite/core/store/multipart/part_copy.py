@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from contextlib import aclosing
 from dataclasses import dataclass
 
-from garage_lite.core.errors import Unavailable
+from garage_lite.core.errors import ContentGone
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.block_lists import PAGE_BLOCKS
 from garage_lite.core.model.objects import ObjectVersion
@@ -42,7 +42,7 @@ class SharedRange:
                 results = await self._compute_digests(MultiDigest({MD5, *digests}))
                 await self._share(writer)
         except RowsGone as error:
-            raise Unavailable("the source of the copy changed; try again") from error
+            raise ContentGone("the source of the copy changed; try again") from error
         await writer.end()
         return results
 

@@ -25,7 +25,7 @@ from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.prefetch import Row
-from garage_lite.core.errors import BlockMissing, DamagedRow, StorageFailed, Unavailable
+from garage_lite.core.errors import BlockMissing, ContentGone, DamagedRow, StorageFailed
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import (
     ENCRYPTION_OVERHEAD,
@@ -447,7 +447,7 @@ class ObjectStream:
             self._next = await self._advance()
         except RowsGone as error:
             await self.aclose()
-            raise Unavailable("the object just changed; try again") from error
+            raise ContentGone from error
         except BaseException:
             await self.aclose()
             raise
@@ -649,7 +649,7 @@ async def read_inline(
     """Return the plaintext of an inline version. Raises Unavailable if it was just deleted."""
     content = await storage.tables.get(inline_row(bucket, version.id))
     if content is None:
-        raise Unavailable("the object just changed; try again")
+        raise ContentGone
     if key is None and version.meta.encryption is None:
         return content
     secret = await content_key(storage, version.meta.encryption, key)

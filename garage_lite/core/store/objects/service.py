@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import Any
 
 from garage_lite.core.cluster.table.version_changes import Versions
-from garage_lite.core.errors import CallerError, NoSuchKey
+from garage_lite.core.errors import BlockMissing, CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName, rules_of
@@ -303,6 +303,18 @@ class Objects:
         """
         check_key(version.meta.encryption, customer_key)
         return await read_version(self._storage, bucket, version, start, end, customer_key)
+
+    async def check_not_lost(self, bucket: BucketId, key: bytes, version: ObjectVersion) -> None:
+        """Raise BlockMissing if a version whose read raised ContentGone still exists.
+
+        Content is deleted only after its version, so that a retry would not help.
+        """
+        try:
+            found = await find(self._tables, bucket, key, version.version_id)
+        except (NoSuchKey, NoSuchVersion):
+            return
+        if found.id == version.id:
+            raise BlockMissing("the object's content was lost with damaged metadata")
 
     def read_inline(
         self, bucket: BucketId, version: ObjectVersion, customer_key: CustomerKey | None = None

@@ -1,7 +1,7 @@
 """Walks that follow a loss of metadata. Each yields after every short step.
 
     restore_references   adds the references that the block lists imply and this node lacks
-    unreadable_objects   names the listed objects whose content or block list is gone
+    unreadable_objects   finds the listed objects whose content or block list is gone
     unreferenced_blocks  finds the blocks that nothing refers to
 
 Rows that can't be read are skipped. Nothing is deleted on their evidence either, because reading
@@ -10,7 +10,7 @@ them raises DamagedRow. The walks raise StorageFailed, DiskFull and Unavailable.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -69,11 +69,16 @@ def _missing_references(store: BlockStore, key: bytes, page: bytes) -> Iterator[
                 yield Update(row, BlockRef(rowkeys.bucket_of(key)).encode())
 
 
-async def unreadable_objects(tables: TableCoordinator) -> AsyncIterator[str | None]:
-    """Yield the name of each of this node's versions that lacks rows, and None for the others."""
+async def unreadable_objects(
+    tables: TableCoordinator, prefixes: Iterable[bytes] | None = None
+) -> AsyncIterator[bytes | None]:
+    """Yield the prefix of each of this node's objects that has a version that lacks rows, and None
+    for the other versions. `prefixes` limits the walk to these objects."""
     rows = tables.durable()
-    for partition in range(PARTITIONS):
-        start, prefix, newer = partition_prefix(Table.OBJECT, partition), b"", LiveVersionFilter()
+    if prefixes is None:
+        prefixes = (partition_prefix(Table.OBJECT, each) for each in range(PARTITIONS))
+    for start in prefixes:
+        prefix, reported, newer = b"", b"", LiveVersionFilter()
         with suppress(DamagedRow):
             for keys, values in rows.scan(start, after_prefix(start)):
                 for key, value in zip(keys, values, strict=True):
@@ -83,8 +88,8 @@ async def unreadable_objects(tables: TableCoordinator) -> AsyncIterator[str | No
                     version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
                     is_lost = newer.admit(version) and not _is_whole(rows, bucket, version)
                     # It may have been deleted since the batch was read.
-                    if is_lost and rows.get(key) == value:
-                        yield object_name(rows, bucket, rowkeys.object_name_of(key))
+                    if is_lost and prefix != reported and rows.get(key) == value:
+                        yield (reported := prefix)
                     else:
                         yield None
 

@@ -105,7 +105,8 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
         for node, report in state.reports.items()
         if report.get("fetching") or report.get("comparing")
     }
-    found = safety(context, [problem for problem, _ in state.problems], unsure)
+    fetching = {node for node, report in state.reports.items() if report.get("fetching")}
+    found = safety(context, [problem for problem, _ in state.problems], unsure, fetching)
     problems = problems_of(state.problems, situation(context, found))
     current = context.layout.history.current
     return {

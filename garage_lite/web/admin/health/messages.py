@@ -53,7 +53,7 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     lines = [sentence]
     if event.turn is not Transition.ENDED:
         lines += ["", translate(language, f"alert.{event.about.topic}.safe")]
-        if "loss" in event.about.detail:
+        if "objects" in event.about.detail:
             lines += filter(None, [objects_text(event.about.detail, language)])
             lines.append(translate(language, "loss.see_troubles"))
     return AlertMessage(cluster, "\n".join(lines) + "\n", event_json(event), sentence)

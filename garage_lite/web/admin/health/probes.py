@@ -88,6 +88,7 @@ async def observe(context: AdminContext) -> Observations:
         metadata_failed=metadata.failed or None,
         metadata_damaged=next(iter(context.metadata.sstable_damage), None),
         losses=tuple(losses),
+        unreadable=context.background.losses.unreadable(),
         kept_bytes=tracker.kept and tracker.kept[1],
         recovery=recovery if recovery and context.now_ms() - recovery[0] < _RECENT_MS else None,
         skew_seconds=-median([0, *skews]) / 1e6,
@@ -220,11 +221,15 @@ def situation(context: AdminContext, found: Safety) -> Situation:
 
 
 def safety(
-    context: AdminContext, problems: Sequence[HealthCondition] = (), unsure: Collection[str] = ()
+    context: AdminContext,
+    problems: Sequence[HealthCondition] = (),
+    unsure: Collection[str] = (),
+    fetching: Collection[str] = (),
 ) -> Safety:
     """Return the redundancy of the worst partition, considering both rows and blocks.
 
-    `unsure` are the hex ids of the nodes that lack blocks or may lack rows.
+    `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
+    that lack blocks.
     """
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
@@ -257,10 +262,12 @@ def safety(
         sum(node in able for node in replica_set.nodes) >= replica_set.needed
         for replica_set in writers
     )
-    readable = all(
+    complete = intact & without(fetching)
+    # The blocks that every running replica lacks may be on a node that is down.
+    readable = not any(problem.fails_reads for problem in problems) and all(
         replica_set is not None
         and sum(node in up for node in replica_set.nodes) >= replica_set.needed
-        and not intact.isdisjoint(replica_set.nodes)
+        and not (intact if up >= set(replica_set.nodes) else complete).isdisjoint(replica_set.nodes)
         for replica_set in readers
     )
     return Safety(copies, min(live_copies), writable, readable)

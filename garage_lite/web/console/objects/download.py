@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from garage_lite.core.errors import ContentGone
 from garage_lite.web.console.objects.request import (
     object_handler,
     requested_bucket,
@@ -81,7 +82,13 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     if bounds is not None:
         response.headers["Content-Range"] = f"bytes {start}-{end - 1}/{version.size}"
     response.content_length = end - start
-    content = await objects.read(bucket.id, version, start, end) if end > start else _empty_body()
+    try:
+        content = (
+            await objects.read(bucket.id, version, start, end) if end > start else _empty_body()
+        )
+    except ContentGone:
+        await objects.check_not_lost(bucket.id, key, version)
+        raise
     return await send_all(ctx, response, content)
 
 

@@ -57,7 +57,9 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
         if version.attributes.entries or may_hold_locks(request.bucket):
             reply.headers += await _attribute_headers(context, request, version)
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
-        await attach_content(reply, context.objects, request.bucket.id, version, 0, version.size)
+        await attach_content(
+            reply, context.objects, request.bucket.id, request.key, version, 0, version.size
+        )
         return reply
     secret = customer_key(request.header)
     version = await _find(context, request, secret)
@@ -66,7 +68,9 @@ async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     if reply.status != 304 and (version.attributes.entries or may_hold_locks(request.bucket)):
         reply.headers += await _attribute_headers(context, request, version)
     if reply.status in (200, 206):
-        await attach_content(reply, context.objects, request.bucket.id, version, start, end, secret)
+        await attach_content(
+            reply, context.objects, request.bucket.id, request.key, version, start, end, secret
+        )
     return reply
 
 

@@ -15,6 +15,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import quote_from_bytes, urlsplit
 
+from garage_lite.core.errors import ContentGone
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import Checksum, ObjectVersion, VersionKind
 from garage_lite.core.store.objects.service import Objects
@@ -160,6 +161,7 @@ async def attach_content(
     reply: HttpResponse,
     objects: Objects,
     bucket: BucketId,
+    key: bytes,
     version: ObjectVersion,
     start: int,
     end: int,
@@ -171,10 +173,14 @@ async def attach_content(
     """
     if end <= start:
         return
-    if version.kind is VersionKind.INLINE:
-        reply.body = (await objects.read_inline(bucket, version, secret))[start:end]
-        return
-    stream = await objects.read(bucket, version, start, end, secret)
+    try:
+        if version.kind is VersionKind.INLINE:
+            reply.body = (await objects.read_inline(bucket, version, secret))[start:end]
+            return
+        stream = await objects.read(bucket, version, start, end, secret)
+    except ContentGone:
+        await objects.check_not_lost(bucket, key, version)
+        raise
     if end - start <= _COLLECT_BYTES_MAX:
         reply.body = b"".join([chunk async for chunk in stream])
     else:
