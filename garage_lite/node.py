@@ -26,7 +26,7 @@ from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.flush import BucketFlush
-from garage_lite.core.cluster.sync.losses import LOSS_FACT, LossTracker
+from garage_lite.core.cluster.sync.losses import LOSS_FACT, LossTracker, watch_changes
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
@@ -187,6 +187,7 @@ async def running_node(
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         await _report_repairs(metadata, losses, clock)
         tracker = LossTracker(losses, metadata, state, layout, recovering, clock)
+        stop.push_async_callback(tracker.stopped, watch_changes(replica))
         _connect_losses(tracker, block_files.space, layout, peers)
         gossip = LayoutGossip(layout, cluster)
         tables = build_tables(
@@ -505,7 +506,7 @@ async def _start_losses(
     blocks: BlockFiles,
 ) -> None:
     was_repaired = platform.files.exists(f"{config.metadata_dir}/{METALOG}/damaged")
-    await losses.start(marks.older, was_repaired=was_repaired)
+    await losses.start(marks.older, marks.reached, was_repaired=was_repaired)
     await stop.enter_async_context(marks.running(losses.record, blocks.counts))
 
 

@@ -24,7 +24,7 @@ from garage_lite.core.block.markers import (
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
-from garage_lite.core.disk.high_water import older_metadata
+from garage_lite.core.disk.high_water import forget_marks, older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.lsm.repair import NewRows, repair
@@ -125,12 +125,15 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     result = DoctorResult()
     refuse_unfinished_restore(offline_node.files, offline_node.metadata_dir)
     _check_modes(offline_node, result.findings)
-    with closing(_examine_metadata(offline_node, result.findings)) as found:
+    new_id = offline_node.entropy.token(16)
+    with closing(_examine_metadata(offline_node, new_id, result.findings)) as found:
         result.warnings = [*found.warnings, *_older_metadata(offline_node, found)]
         check = partial(_check_contents, offline_node, result, found.lost_ranges())
         if with_repair:
             done = repair(found, check)
             result.repairs += done
+            if found.losses and found.manifest.store_id == new_id:
+                _forget_old_store(offline_node)
         else:
             check(found, None)
     losses = read_losses(offline_node.files, offline_node.metadata_dir)
@@ -138,12 +141,23 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     return result
 
 
-def _examine_metadata(offline_node: OfflineNode, findings: Findings) -> ExaminedStore:
+def _examine_metadata(
+    offline_node: OfflineNode, new_id: bytes, findings: Findings
+) -> ExaminedStore:
     offline_node.progress("Reading the metadata")
     directory = f"{offline_node.metadata_dir}/{METALOG}"
-    return examine(
-        offline_node.files, directory, SUFFIX_BYTES, offline_node.entropy.token(16), findings
-    )
+    return examine(offline_node.files, directory, SUFFIX_BYTES, new_id, findings)
+
+
+def _forget_old_store(offline_node: OfflineNode) -> None:
+    """Remove the marks, which would take a store with a rebuilt manifest for another one."""
+    paths = [each.path for each in offline_node.data_dirs if not each.read_only]
+    try:
+        forget_marks(offline_node.files, [offline_node.metadata_dir, *paths])
+    except OSError as error:
+        raise StorageFailed(
+            f"the metadata is repaired, but a position file can't be removed: {error}"
+        ) from error
 
 
 def _older_metadata(offline_node: OfflineNode, found: ExaminedStore) -> list[str]:

@@ -236,3 +236,15 @@ def test_every_block_of_every_sstable_can_be_lost() -> None:
                 assert await site.finish_upload(), where
 
         simulate(test)
+
+
+def test_a_rebuilt_manifest_is_not_older_metadata() -> None:
+    async def test(site: Site) -> None:
+        files = site.first.files
+        for path in matching(files, rf"{METALOG}/manifest.*"):
+            files.remove(path)
+        site.first.doctor(repair=True)
+        await site.start_as_advised()
+        assert [loss.kind.value for loss in read_losses(files, META)] == ["rows_lost"]
+
+    simulate(test)

@@ -97,6 +97,15 @@ def older_metadata(
     return None
 
 
+def reached(
+    files: Files, metadata_dir: str, data_dirs: Sequence[str], position: Position
+) -> Position | None:
+    """Return the furthest position that the marks show instead of `position`, or None."""
+    marks = filter(None, (read_mark(files, each) for each in (metadata_dir, *data_dirs)))
+    ahead = [one for one in marks if one.store != position[0] or one.sequence > position[1]]
+    return max(((one.store, one.sequence) for one in ahead), key=lambda one: one[1], default=None)
+
+
 def ran_last(files: Files, metadata_dir: str, position: Position) -> bool:
     """Return whether the last run kept the marks up to date, so that they are enough to judge."""
     mark = read_mark(files, metadata_dir)

@@ -41,6 +41,7 @@ class ConditionKind(Enum):
     DATA_RECOVERED = "data_recovered"
     """The peers have restored the metadata or the blocks that the node had lost."""
     METADATA_OLDER = "metadata_older"
+    WRITES_DISCARDED = "writes_discarded"
     WAL_DAMAGED = "wal_damaged"
     ROWS_LOST = "rows_lost"
     OBJECTS_UNREADABLE = "objects_unreadable"
@@ -105,6 +106,7 @@ KIND_OF_LOSS: Final = {
     LossKind.DAMAGED_METADATA: ConditionKind.METADATA_DAMAGED,
     LossKind.ROWS_LOST: ConditionKind.ROWS_LOST,
     LossKind.OLDER_METADATA: ConditionKind.METADATA_OLDER,
+    LossKind.WRITES_DISCARDED: ConditionKind.WRITES_DISCARDED,
     LossKind.MISSING_BLOCKS: ConditionKind.BLOCKS_MISSING,
     LossKind.UNREADABLE_RECORD: ConditionKind.LOSS_RECORD_DAMAGED,
     LossKind.REPAIRED: ConditionKind.BAD_DATA_REPAIRED,

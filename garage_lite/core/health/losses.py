@@ -3,7 +3,8 @@
 A node has at most one loss of each kind. A further loss of the same kind is merged into it.
 
     copy = checksum (16) | length (4) | [1, generation, [loss, ...]] | zeros up to COPY_BYTES
-    loss = [kind, time in ms, details, object names, object count, is final, block count]
+    loss = [kind, time in ms, details, object names, object count, is final, block count,
+            store id, sequence, is unchanged]
 
 The checksum is the BLAKE3 hash of the payload. `core/disk/losses.py` stores two copies.
 """
@@ -42,6 +43,8 @@ class LossKind(Enum):
     """`doctor --repair` had to leave rows out."""
     OLDER_METADATA = "older_metadata"
     """The node has run with newer metadata than it has now, or with other metadata."""
+    WRITES_DISCARDED = "writes_discarded"
+    """The newer metadata is back, without what was written to the older metadata meanwhile."""
     MISSING_BLOCKS = "missing_blocks"
     """Objects need blocks that are missing or corrupt, and that no peer supplies."""
     UNREADABLE_RECORD = "unreadable_record"
@@ -69,6 +72,11 @@ class Loss:
     """Whether the running node has found that no peer restores what was lost."""
     block_count: int = 0
     """The number of missing blocks, for MISSING_BLOCKS."""
+    newer_store: bytes = b""
+    newer_sequence: int = 0
+    """The position that the newer metadata had reached, for OLDER_METADATA, if it is known."""
+    is_unchanged: bool = False
+    """Whether the node has stopped and no client has changed the older metadata."""
 
 
 def unaccepted(losses: Iterable[Loss]) -> Loss | None:
@@ -111,6 +119,9 @@ def encode_copy(generation: int, losses: Sequence[Loss]) -> bytes:
                 loss.object_count,
                 loss.is_final,
                 loss.block_count,
+                loss.newer_store,
+                loss.newer_sequence,
+                loss.is_unchanged,
             ]
             for loss in losses
         ]
@@ -136,6 +147,6 @@ def decode_copy(copy: bytes) -> tuple[int, tuple[Loss, ...]]:
     generation, rows, *_ = decode(payload, TAG)
     known = {kind.value: kind for kind in LossKind}  # a newer release may have more
     return generation, tuple(
-        Loss(known.get(kind, LossKind.UNREADABLE_RECORD), at, (*details,), (*names,), *more[:3])
+        Loss(known.get(kind, LossKind.UNREADABLE_RECORD), at, (*details,), (*names,), *more[:6])
         for kind, at, details, names, *more in rows
     )

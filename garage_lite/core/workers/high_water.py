@@ -13,8 +13,10 @@ from garage_lite.core.disk.block.directories import SmallState, knows_directorie
 from garage_lite.core.disk.block.files import BlockCounts
 from garage_lite.core.disk.high_water import (
     Mark,
+    Position,
     older_metadata,
     ran_last,
+    reached,
     unknown_block_files,
     unknown_packs,
     write_mark,
@@ -44,6 +46,8 @@ class HighWaterMarks:
     ) -> None:
         self.older: str | None = None
         """Why the metadata is out of date, if `check` has found that."""
+        self.reached: Position | None = None
+        """The position of the newer metadata, if the marks show it."""
         self._files = files
         self._metadata_dir = metadata_dir
         self._data_dirs = [each.path for each in data_dirs if not each.read_only]
@@ -72,6 +76,10 @@ class HighWaterMarks:
             return unknown_packs(files, directories, is_sealed)
 
         self.older = await asyncio.to_thread(find)
+        if self.older is not None:
+            self.reached = await asyncio.to_thread(
+                reached, files, self._metadata_dir, directories, position
+            )
 
     @asynccontextmanager
     async def running(self, losses: LossRecord, blocks: BlockCounts) -> AsyncIterator[None]:

@@ -574,3 +574,32 @@ def test_accepted_damage_is_known_after_a_restart(restarts_first: bool) -> None:
         assert len(stored_blocks(sim)) == 1
 
     simulate(test)
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "a write", "a crash"])
+def test_putting_the_newer_metadata_back_ends_the_loss(meanwhile: str) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        saved = await snapshot(sim)
+        await put(sim, 0, BLOCK)
+        await sim.stop()
+        newest = contents(sim.files, METALOG)
+        put_back(sim.files, saved)
+        await start(sim)
+        if meanwhile == "a write":
+            await put(sim, 1, 100)
+        elif meanwhile == "a crash":
+            sim.kill(power=False)
+            await start(sim)
+        for _ in range(3):  # The older metadata passes the position of the newer.
+            for number in range(20):
+                await sim.run(lambda node, number=number: node.state.set("n", b"%d" % number))
+            await restart(sim)
+            assert kinds(sim) == {OLDER}
+        await go_back(sim, newest)
+        for _ in range(2):
+            assert kinds(sim) == (set() if meanwhile == "nothing" else {LossKind.WRITES_DISCARDED})
+            await restart(sim)
+        assert await get(sim, 0) == content(0, BLOCK)
+
+    simulate(test)

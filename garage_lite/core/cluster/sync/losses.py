@@ -22,12 +22,23 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.disk.high_water import Position
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX
+from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DamagedRow, NodeError
-from garage_lite.core.health.losses import ACCEPTED_STATE, METADATA_KINDS, Loss, LossKind, without
+from garage_lite.core.health.losses import (
+    ACCEPTED_STATE,
+    METADATA_KINDS,
+    Loss,
+    LossKind,
+    with_loss,
+    without,
+)
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.ports import Clock
+from garage_lite.core.table.specs import TABLE_NAMES
 
 log = logging.getLogger(__name__)
 
@@ -40,6 +51,8 @@ kinds stand in for the record if its file is deleted."""
 _TAG: Final = 1
 _NOTHING: Final = encode(_TAG, [[], [], None, [], [], [0, []]])
 _SETTLED_MAX: Final = 256
+_EVENT_LOGS: Final = catalog_row(Table.SETTING, b"events:")
+_CLIENT_TABLES: Final = (Table.OBJECT, Table.UPLOAD, Table.PART, Table.K2V_ITEM)
 
 
 class FollowUp(Enum):
@@ -91,6 +104,7 @@ class LossTracker:
         self._settled: list[str] = settled
         """The damaged files whose loss was accepted or restored."""
         self._reported: set[LossKind] = set()
+        self._was_unchanged = False
         recovering.on_end = self._on_recovery_ended
 
     # --- consequences
@@ -121,11 +135,14 @@ class LossTracker:
 
     # --- noticing
 
-    async def start(self, older: str | None, *, was_repaired: bool) -> None:
+    async def start(
+        self, older: str | None, reached: Position | None, *, was_repaired: bool
+    ) -> None:
         """Record what the startup has found.
 
-        `older` says why the metadata is out of date. `was_repaired` means that a doctor has
-        repaired it at some time. That of release ee5fa55e did not restore references.
+        `older` says why the metadata is out of date, and `reached` how far the newer metadata got.
+        `was_repaired` means that a doctor has repaired it at some time. That of release ee5fa55e
+        did not restore references.
         """
         if was_repaired and self._is_first_run:
             self.due |= set(FollowUp) - {FollowUp.RELEASE_BLOCKS}
@@ -138,9 +155,49 @@ class LossTracker:
         known = self.record.get(LossKind.DAMAGED_METADATA)
         await self._store.verify({*self._damaged, *map(_file_of, known.details if known else ())})
         is_new = await self._record_damage()
-        if older is not None:
-            is_new |= await self._add(LossKind.OLDER_METADATA, older)
+        if not await self._end_older_metadata() and older is not None:
+            is_new |= await self._add(LossKind.OLDER_METADATA, older, reached)
+        await self._set_unchanged(False)  # After a crash, nobody knows.
         await self._resolve(restarts_recovery=is_new and not self._recovering.round)
+
+    async def _end_older_metadata(self) -> bool:
+        """End the loss from older metadata if the newer metadata is back, and return whether it is.
+
+        The older metadata can reach the same position, but it has the loss in its own state.
+        """
+        loss = self.record.get(LossKind.OLDER_METADATA)
+        self._was_unchanged = loss is None or loss.is_unchanged
+        if loss is None or not loss.is_final or self._is_stored(loss.kind):
+            return False
+        store = self._store
+        if store.position[0] != loss.newer_store or store.opened_at < loss.newer_sequence:
+            return False
+        detail = f"the metadata has record {loss.newer_sequence} again"
+        rest = Loss(LossKind.WRITES_DISCARDED, self._now_ms(), (detail,), is_final=True)
+        await self.record.change(
+            lambda losses: without(
+                losses if loss.is_unchanged else with_loss(losses, rest), [loss.kind]
+            )
+        )
+        self.due |= {FollowUp.CHECK_BLOCKS, FollowUp.RELEASE_BLOCKS}
+        log.warning("The newer metadata is back.")
+        return True
+
+    async def stopped(self, has_changes: Callable[[], bool]) -> None:
+        """Record whether putting the newer metadata back would discard nothing."""
+        if self._was_unchanged and self._layout.single_node and not has_changes():
+            await self._set_unchanged(self._is_stored(LossKind.OLDER_METADATA))
+
+    def _is_stored(self, kind: LossKind) -> bool:
+        return kind.value in decode(self._saved, _TAG)[3]
+
+    async def _set_unchanged(self, is_unchanged: bool) -> None:
+        await self.record.change(
+            lambda losses: tuple(
+                replace(loss, is_unchanged=is_unchanged and loss.kind is LossKind.OLDER_METADATA)
+                for loss in losses
+            )
+        )
 
     async def update(self) -> None:
         """Record new damage, have the peers restore it if they can, and save what has changed."""
@@ -169,10 +226,13 @@ class LossTracker:
         is_wal = _file_of(line).startswith(LOG_PREFIX) and not self.record.get(LossKind.ROWS_LOST)
         return LossKind.DAMAGED_WAL if is_wal else LossKind.ROWS_LOST
 
-    async def _add(self, kind: LossKind, detail: str) -> bool:
+    async def _add(self, kind: LossKind, detail: str, newer: Position | None = None) -> bool:
         """Record a possible loss of rows, and return whether the record has changed."""
         before = self.record.open
-        await self.record.record(Loss(kind, self._now_ms(), (detail,)))
+        store, sequence = newer or (b"", 0)
+        await self.record.record(
+            Loss(kind, self._now_ms(), (detail,), newer_store=store, newer_sequence=sequence)
+        )
         return self.record.open != before
 
     def _pending(self) -> list[Loss]:
@@ -283,6 +343,22 @@ class LossTracker:
 
     def _now_ms(self) -> int:
         return self._clock.now_us() // 1000
+
+
+def watch_changes(replica: Replica) -> Callable[[], bool]:
+    """Return a test of whether data or settings have changed. Health events do not count."""
+    is_catalog_changed = False
+
+    def on_change(key: bytes, _: bytes | None) -> None:
+        nonlocal is_catalog_changed
+        is_catalog_changed |= not key.startswith(_EVENT_LOGS)
+
+    replica.listen(on_change)
+    counters = replica.counts.updates, replica.counts.removals
+    return lambda: (
+        is_catalog_changed
+        or any(counter[TABLE_NAMES[table],] for table in _CLIENT_TABLES for counter in counters)
+    )
 
 
 def reportable(losses: Iterable[Loss]) -> list[Loss]:
