@@ -23,7 +23,7 @@ from garage_lite.backup.format import (
     Generation,
     Index,
 )
-from garage_lite.backup.history import ADVICE, Saved
+from garage_lite.backup.history import ADVICE, UNREADABLE_ADVICE, Saved
 from garage_lite.backup.host import Host, InThread, threads
 from garage_lite.backup.source import PAGE_BLOCKS, PARALLEL_BLOCKS_MAX, Contents, Source
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
@@ -168,6 +168,8 @@ class _Copy:
         if self._lost:
             problems.append(f"Blocks that the node has lost: {self._lost}")
             problems += [f"Incomplete object: {n}" for n in await self._source.damaged_objects()]
+            if UNREADABLE_ADVICE not in problems:
+                problems.append(UNREADABLE_ADVICE)
         return Generation(
             contents.summary,
             contents.settings,

@@ -11,7 +11,7 @@ import json
 import re
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from garage_lite.backup.cluster_keys import restored_key_file
@@ -58,6 +58,8 @@ class Destination:
     addresses: Mapping[str, str | None] = field(default_factory=dict)
     """Listen addresses that replace the saved ones in a new configuration, by the name of their
     setting. None removes one."""
+    may_leave_config: bool = False
+    """Whether `into` gets its own configuration if the existing one puts a node elsewhere."""
 
 
 @dataclass(slots=True)
@@ -97,10 +99,22 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
     elif (text := read_whole(host.files, config_file, MIB)) is not None:
         plan = _with_existing_config(host, text, config_file, appliance, saved)
         if wanted.into is not None and not is_within(plan.metadata_dir, host.resolve(wanted.into)):
-            raise BackupFailed(
-                f"{config_file} exists and puts the node in {plan.metadata_dir}. Leave out --into,"
-                " or name a new configuration file with -c."
+            beside = f"{wanted.into}/{CONFIG_NAME}"
+            if not wanted.may_leave_config or wanted.appliance or config_file == beside:
+                raise BackupFailed(
+                    f"{config_file} exists and puts the node in {plan.metadata_dir}. Leave out"
+                    " --into, or move that file away."
+                )
+            # As a plain node, so that the copy takes none of an appliance's own files.
+            kind = "file" if settings["kind"] == "appliance" else settings["kind"]
+            plan = plan_restore(
+                host, {**settings, "kind": kind}, replace(wanted, config_file=beside)
             )
+            plan.notes.append(
+                f"{config_file} and its node are unchanged. This copy has the same id and"
+                " addresses, so do not run both."
+            )
+            return plan
     else:
         plan = _with_new_config(host, settings, config_file, appliance, wanted)
     own = _own_files(plan, saved)

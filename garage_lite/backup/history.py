@@ -25,7 +25,12 @@ HISTORY: Final = "history"
 RESTORED_STATE: Final = "restored backup"
 ADVICE: Final = (
     "See `garage-lite loss list`. Restore what you need first, or keep this folder and choose"
-    " another. After `garage-lite loss accept --yes`, the next run replaces the backup"
+    " another. After `garage-lite loss accept --yes`, the next complete run replaces the backup"
+)
+UNREADABLE_ADVICE: Final = (
+    "Backups stay incomplete while an unreadable object or version is listed, also after a loss is"
+    " accepted. Upload these objects again or delete them; with versioning, delete the unreadable"
+    " versions"
 )
 
 

@@ -50,6 +50,10 @@ POLL_SECONDS: Final = 10.0
 BUSY_SECONDS: Final = 5.0
 """How long a backup waits for the previous one to end."""
 _MESSAGE_CHARS_MAX: Final = 1000
+_DAMAGE_NOTED: Final = (
+    "A verification has found damage in the backup. The next backup repairs it. To start one now,"
+    " run `garage-lite backup run`."
+)
 _RIGHTS_ADVICE: Final = (
     " The user who runs the node must be able to write there. The packaged service runs as"
     " garage-lite, and can write only below /srv, /mnt and /media."
@@ -252,6 +256,7 @@ class BackupService:
             if self._is_verifying:
                 await self._supervise(self._verify())
                 self._is_verifying = False
+            await self._notice_damage()
             await self._notice_returned_disk()
             schedule = self.record.schedule
             is_due = self.record.is_due(self._now_ms()) and self._node.cluster.clock_is_sane()
@@ -281,6 +286,18 @@ class BackupService:
         is_there = await asyncio.to_thread(self._host.files.exists, f"{schedule.folder}/{INDEX}")
         self._is_requested |= is_there and self._was_missing
         self._was_missing = not is_there
+
+    async def _notice_damage(self) -> None:
+        """Count damage that the command `backup verify` has noted in the folder as a failed run."""
+        before = self.record
+        if before.schedule is None or before.failure is not None or self._exclusive.locked():
+            return
+        folder = Folder(self._host.files, before.schedule.folder)
+        if await asyncio.to_thread(lambda: folder.damage_found):
+            failure = FailedRun(self._now_ms(), _DAMAGE_NOTED)
+            await self._note(
+                lambda record: record.failed(folder.path, failure) if record is before else record
+            )
 
     def _report(self, progress: Progress) -> None:
         self.progress = progress
@@ -328,7 +345,9 @@ class BackupService:
         async with self.source() as source:
             created = await create(self._host, source, path, self._report)
         if not created.generation.is_complete:
-            problems = "; ".join(created.generation.problems)
+            # The message is shortened, so the advice goes before the names of the objects.
+            found = created.generation.problems
+            problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
             raise BackupFailed(f"The backup is incomplete. {problems}")
         if self.verification is not None and self.verification.error is not None:
             self.verification = None  # it describes the folder before this run

@@ -15,7 +15,7 @@ from garage_lite import __version__
 from garage_lite.backup.cluster_keys import collect_keys
 from garage_lite.backup.folder import Claimant
 from garage_lite.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
-from garage_lite.backup.history import HISTORY, NodeHistory, Saved
+from garage_lite.backup.history import HISTORY, UNREADABLE_ADVICE, NodeHistory, Saved
 from garage_lite.backup.host import Host, InThread, threads
 from garage_lite.backup.mounts import known_mounts, remember_mount
 from garage_lite.backup.settings import collect
@@ -222,10 +222,12 @@ class Metadata:
         not in the backup, although its object needs it."""
         found = self._check("object", REFERENCE_CHECK)
         problems = [f"Incomplete object: {name} ({text})" for name, text in found.items()]
-        advice = (
-            "To rebuild what can be derived, stop the node and run `garage-lite doctor --repair`"
-        )
-        return problems and [*problems, advice]
+        if found and self._check(REFERENCE_CHECK):
+            problems.append(
+                "To rebuild what can be derived, stop the node and run"
+                " `garage-lite doctor --repair`"
+            )
+        return problems and [*problems, UNREADABLE_ADVICE]
 
     def _check(self, *checks: str) -> dict[str, str]:
         def presence(block: BlockHash) -> BlockPresence:

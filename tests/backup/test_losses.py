@@ -6,14 +6,18 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.backup.create import create
+from garage_lite.backup.destination import Destination
 from garage_lite.backup.folder import Folder
-from garage_lite.backup.format import BackupFailed, Index, metadata_path
-from garage_lite.backup.history import HISTORY
+from garage_lite.backup.format import BackupFailed, Index, block_path, metadata_path
+from garage_lite.backup.history import HISTORY, UNREADABLE_ADVICE
+from garage_lite.backup.restore import restore
 from garage_lite.backup.source import stopped_node
 from garage_lite.core.health.losses import Loss, LossKind
-from garage_lite.core.model.rowkeys import after_prefix, block_refs_prefix
+from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
+from garage_lite.core.tasks import in_background
+from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 from tests.backup.test_engine import OBJECTS, backed_up, first_block, restored, simulated
-from tests.backup.world import FOLDER, SimHost, content, ignore
+from tests.backup.world import CONFIG_FILE, FOLDER, LOG_FILE_BYTES, SimHost, content, ignore
 
 NEW = {"new": content(9)}
 either_state = pytest.mark.parametrize("is_running", [True, False], ids=["running", "stopped"])
@@ -194,3 +198,67 @@ async def test_blocks_are_read_in_the_order_of_their_pack():
     # The four readers start in order, but may overtake each other.
     assert all(abs(written.index(block) - at) < 4 for at, block in enumerate(asked))
     assert sorted(asked) == sorted(written)
+
+
+@pytest.mark.parametrize("remedy", ["upload", "delete"])
+@simulated
+async def test_an_unreadable_object_is_named_with_a_remedy_that_works(remedy):
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(small=b"inline")
+        await node.back_up()
+        rows = in_bucket(Table.INLINE, (await node.bucket()).id)
+        await node.node.metadata.drop_range(rows, after_prefix(rows))
+        assert (await node.back_up()).generation.problems == [
+            "Incomplete object: photos/small (its content is missing)",
+            UNREADABLE_ADVICE,
+        ]
+        await (node.put(small=b"inline") if remedy == "upload" else node.delete("small"))
+        assert len((await node.back_up()).index.generations) == 1
+
+
+@pytest.mark.parametrize("is_appliance", [False, True])
+@simulated
+async def test_a_rescue_copy_changes_nothing_of_the_node_that_is_set_up(is_appliance):
+    host = SimHost()
+    if is_appliance:
+        host.write(f"/node/meta/{SETUP_NAME}", b"{}")
+        host.write(f"/node/{SETUP_NAME}", b"{}")
+    await put(host, **OBJECTS)
+    await back_up(host, True)
+    before = host.contents()
+    wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
+    done = await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    assert done.plan.start_command == "garage-lite -c /rescue/garage.toml server"
+    assert host.contents() == before | host.contents("/rescue")
+    with pytest.raises(BackupFailed, match="already hold"):
+        await restore(host, FOLDER, wanted, ignore)
+
+
+@simulated
+async def test_the_node_reports_damage_that_the_command_has_found():
+    host = await backed_up()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, 86_400, False)
+        await asyncio.sleep(60)
+        host.write(f"{FOLDER}/{block_path(first_block(OBJECTS['b']))}", b"damaged")
+        assert (await host.verify()).damage.count == 1
+        await asyncio.sleep(11)
+        assert "found damage" in node.service.record.failure.message
+        await asyncio.sleep(3700)
+        assert node.service.record.failure is None
+        assert (await host.verify()).damage.count == 0
+
+
+@simulated
+async def test_a_lost_node_key_is_named_and_comes_back_from_the_backup():
+    host = await backed_up()
+    host.files.remove("/node/meta/node_key")
+    with pytest.raises(BackupFailed, match="node_key was lost or replaced"):
+        await back_up(host, True)
+    wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
+    await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    for name in ("node_key", "node_key.pub"):
+        host.write(f"/node/meta/{name}", host.read(f"/rescue/meta/{name}"))
+    assert (await back_up(host, True)).generation.is_complete
+    assert await host.objects() == OBJECTS

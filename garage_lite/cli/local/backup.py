@@ -102,10 +102,11 @@ def _contents(generation: Generation) -> str:
     )
 
 
-def _last_complete(index: Index) -> str:
+def _last_complete(index: Index, path: str) -> str:
     return "".join(
         f" The last complete backup is kept too: {_contents(kept)}."
-        " `garage-lite backup restore --last-complete` restores it."
+        f" `garage-lite backup restore {shlex.quote(path)} --last-complete --into DIR` restores it"
+        " to a new directory."
         for kept in index.generations[1:]
     )
 
@@ -124,7 +125,7 @@ def create_backup(context: Context) -> None:
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
     if not generation.is_complete:
         _print_lines(generation.problems)
-        kept = _last_complete(created.index)
+        kept = _last_complete(created.index, path)
         raise CommandFailed(
             f"The backup in {path} is incomplete, because the node has lost the data listed above."
             f" Everything else is in it.{kept}"
@@ -188,7 +189,7 @@ def verify_backup(context: Context) -> None:
     if verified.problems:
         raise CommandFailed(
             "The backup is incomplete: the node had lost the data listed above."
-            + _last_complete(verified.index)
+            + _last_complete(verified.index, path)
         )
     print("Every file of the backup is intact.")
 
@@ -205,6 +206,7 @@ def restore_backup(context: Context) -> int:
         appliance=_optional_path(values["directory"]),
         embedded=embedded_directory(context.environ),
         owner=values["owner"],
+        may_leave_config=True,
     )
     partial, older = values["partial"], values["last_complete"]
     with _showing_progress(host) as report:

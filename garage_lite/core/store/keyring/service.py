@@ -208,7 +208,17 @@ class Keyring:
         own = ClusterKeys(secrets).secrets(record.id for record in self.records())
         if not own:
             raise InvalidArgument("It holds none of this cluster's keys. Nothing was changed.")
-        await self._store_durably(own)
+        try:
+            await self._store_durably(own)
+        except ClusterKeyUnavailable as error:
+            if not all(id_of(secret) in self._keys for secret in own):
+                raise
+            await self.synchronize()
+            raise ClusterKeyUnavailable(
+                "The keys are in use now and their objects can be read, but this node could not"
+                f" save them, and forgets them when it stops. {error.message} Check the file's disk"
+                " and permissions. If it is damaged, rename it and keep it. Then repeat the import."
+            ) from error
         await self.synchronize()
         return [id_of(secret) for secret in own]
 

@@ -82,3 +82,18 @@ async def test_a_damaged_object_key_is_an_error(tmp_path):
         for damaged in (b"", wrapped[:30], wrapped[:-1], b"\x02" + wrapped[1:]):
             with pytest.raises(StorageFailed, match="damaged"):
                 await world.storage.keyring.unwrap(damaged)
+
+
+async def test_an_import_into_a_damaged_file_says_what_it_did(tmp_path):
+    wrapped, path = await wrapped_in(tmp_path), tmp_path / "cluster_keys"
+    secrets = [bytes.fromhex(path.read_text().split()[-1])]
+    path.write_bytes(b"damaged")
+    async with World(tmp_path) as world:
+        keyring = world.storage.keyring
+        with pytest.raises(ClusterKeyUnavailable, match=r"in use now.*is damaged.*rename it"):
+            await keyring.restore(secrets)
+        assert await keyring.unwrap(wrapped) == OBJECT_KEY
+        path.rename(tmp_path / "kept")
+        await keyring.restore(secrets)
+    async with World(tmp_path) as world:
+        assert await world.storage.keyring.unwrap(wrapped) == OBJECT_KEY
