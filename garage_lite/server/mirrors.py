@@ -22,7 +22,7 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
         return platform.minute_of_day(platform.clock.now_us())
 
     def create() -> Mirrors:
-        from garage_lite.server.mirror_doubt import SourceDoubt
+        from garage_lite.server.mirror_doubt import RestoredNode, SourceDoubt
         from garage_lite.web.transfer.mirror.service import Mirrors, MirrorServices
 
         limits = (
@@ -38,6 +38,7 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
                 lambda: admin.known,
                 platform.minute_of_day,
                 SourceDoubt(node, admin).reason,
+                RestoredNode(node),
                 limits,
             )
         )

@@ -1,6 +1,7 @@
 """A mirror with --delete keeps the copies of what real nodes may have lost."""
 
 import json
+import shutil
 import subprocess
 
 import pytest
@@ -61,5 +62,64 @@ def test_deletions_wait_until_the_loss_is_accepted(tmp_path, count):
             first.cli("loss", "accept", "--yes")
             cluster.until(lambda: run().returncode == 0, 120)
             assert copies() == ["early", "new"]
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("later", ["added", "replaced", "nothing"])
+def test_a_restored_node_keeps_newer_copies_until_the_owner_confirms(tmp_path, later):
+    node = TreeNode(tmp_path / "node", copies=1)
+    cluster, folder = ProcessCluster([node]), str(tmp_path / "backup")
+
+    def call(method, key=""):
+        assert ask(node, cluster.key, method, key).status < 300
+
+    def run(*words):
+        words = [*program(ROOT), "-c", node.config, *words]
+        return subprocess.run(words, capture_output=True, text=True, timeout=120)
+
+    def add_mirror():
+        bucket = node.asked(f"GetBucketInfo?globalAlias={BUCKET}")["id"]
+        url, delete = f"{remote.node.endpoint}/copy", later != "replaced"
+        mirror = {"bucketId": bucket, "url": url, "delete": delete, "name": "m", **REMOTE_KEY}
+        node.cli("json-api", "CreateMirror", json.dumps(mirror))
+        return run("mirror", "run", "m")
+
+    def is_kept():
+        reply = remote.call("GET", "/copy/new" if later == "added" else "/copy/early")
+        return reply.body == b"newer"
+
+    try:
+        with remote_server(tmp_path / "remote") as remote:
+            cluster.start()
+            cluster.until(lambda: is_settled(node))
+            for key in ("", "early", "other"):
+                call("PUT", key)
+            node.cli("backup", "create", folder)
+            assert add_mirror().returncode == 0
+            node.stop()
+            if later != "nothing":
+                path = "/copy/new" if later == "added" else "/copy/early"
+                assert remote.call("PUT", path, body=b"newer").status == 200
+            for name in ("meta", "data"):
+                shutil.rmtree(node.directory / name)
+            node.cli("backup", "restore", folder)
+            node.start()
+            done = add_mirror()
+            if later == "nothing":
+                call("DELETE", "early")
+                assert done.returncode == run("mirror", "run", "m").returncode == 0
+                assert remote.call("GET", "/copy/early").status == 404
+                return
+            assert done.returncode == 1 and "garage-lite import" in done.stderr, done
+            assert is_kept()
+            node.stop()
+            node.start()
+            assert run("mirror", "run", "m").returncode == 1 and is_kept()
+            assert "--bucket copy" in run("loss", "list").stdout
+            node.cli("loss", "accept", "--yes")
+            cluster.until(lambda: run("mirror", "run", "m").returncode == 0, 120)
+            assert not is_kept()
     finally:
         cluster.stop()

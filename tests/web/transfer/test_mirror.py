@@ -39,6 +39,14 @@ async def until(condition):
             await asyncio.sleep(0.002)
 
 
+class NeverRestored:
+    async def before_change(self, settings, there_ms, here_ms=0):
+        pass
+
+    async def settle(self, settings):
+        pass
+
+
 class Pair:
     """The bucket "src" of one node, and its mirror "m" in the bucket "dst" of another."""
 
@@ -50,7 +58,7 @@ class Pair:
         )
         self.doubt = None
         node = here.storage, here.names, lambda: [HERE], lambda _: 0, self._doubt
-        self.services = MirrorServices(LocalFiles(), str(directory), *node)
+        self.services = MirrorServices(LocalFiles(), str(directory), *node, NeverRestored())
         self.mirrors = Mirrors(self.services)
 
     async def _doubt(self):

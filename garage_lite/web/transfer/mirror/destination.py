@@ -23,7 +23,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate, pairwise
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 from urllib.parse import quote, urlencode
 
 from garage_lite.core.errors import IncompleteBody
@@ -47,7 +47,7 @@ from garage_lite.web.transfer.engine.interfaces import (
 )
 from garage_lite.web.transfer.mirror.bandwidth import Pacer
 from garage_lite.web.transfer.mirror.names import as_path
-from garage_lite.web.transfer.mirror.record import CLOCK_MARGIN_MS, Record
+from garage_lite.web.transfer.mirror.record import CLOCK_MARGIN_MS, Record, Settings
 from garage_lite.web.transfer.mirror.uploads import Uploads
 
 T = TypeVar("T")
@@ -116,6 +116,17 @@ class _Copy:
     """False until the server is known to store tags. They are then added after the upload."""
 
 
+class RestoreCheck(Protocol):
+    """Notices that a destination is ahead of the backup from which this node was restored."""
+
+    async def before_change(self, settings: Settings, there_ms: int, here_ms: int = 0) -> None:
+        """Put the source in doubt if a copy that is about to be deleted or replaced may be newer
+        than the backup. `here_ms` is the time of the object that would replace it."""
+
+    async def settle(self, settings: Settings) -> None:
+        """End the check for a destination that has nothing left to protect."""
+
+
 class RemoteDestination:
     """See `interfaces.Destination`. It lasts for one run."""
 
@@ -126,9 +137,10 @@ class RemoteDestination:
         uploads: Uploads,
         pacer: Pacer,
         doubt: Callable[[], Awaitable[str | None]],
+        restore: RestoreCheck,
     ) -> None:
         """See `MirrorServices.doubt`."""
-        self.doubt = doubt
+        self.doubt, self.restore = doubt, restore
         self.needs_review = False
         """Whether a key was written, or was missing from the listing or from the bucket."""
         self._client = client
@@ -216,14 +228,18 @@ class RemoteDestination:
             return None
         there_ms = found[0].mtime_ms if found else head and head.modified_ms
         is_newer = bool(there_ms and there_ms // 1000 >= copy.entry.mtime_ms // 1000)
+        is_same = False
+        if head is not None and has_content:
+            is_same = _comparable(head.headers) == _comparable(copy.headers)
+        if there_ms and is_newer and not is_same:
+            await self.restore.before_change(self._record.settings, there_ms, copy.entry.mtime_ms)
         if is_newer and (doubt := await self.doubt()):
             if has_content:  # Its headers and tags may be newer too.
                 return None
             raise ObjectConflict(f"Its copy is newer, and was not replaced. {doubt}")
-        if head is not None and has_content:
-            if _comparable(head.headers) == _comparable(copy.headers):
-                return 0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
-        elif head is not None and not found:
+        if is_same:
+            return 0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
+        if head is not None and not has_content and not found:
             path = as_path(copy.entry.key)
             if path not in ("", copy.entry.key) and await _has(source, path, transfer):
                 raise ObjectConflict(SAME_NAME)

@@ -151,6 +151,7 @@ class Review:
                 return
         except (ObjectError, TemporaryError) as error:
             raise FatalError(str(error)) from error
+        await self._destination.restore.before_change(self._settings, found.mtime_ms)
         if doubt := await self._destination.doubt():
             raise FatalError(doubt)
         try:

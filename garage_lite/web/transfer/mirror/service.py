@@ -27,7 +27,7 @@ from garage_lite.web.transfer.engine.run import RunOptions, copy_bucket, count_s
 from garage_lite.web.transfer.engine.state import JobFiles
 from garage_lite.web.transfer.mirror.bandwidth import Limit, Pacer
 from garage_lite.web.transfer.mirror.checks import check_writing, prepare_bucket, refuse_wiping
-from garage_lite.web.transfer.mirror.destination import RemoteDestination
+from garage_lite.web.transfer.mirror.destination import RemoteDestination, RestoreCheck
 from garage_lite.web.transfer.mirror.record import Record, Run, Settings
 from garage_lite.web.transfer.mirror.review import Review
 from garage_lite.web.transfer.mirror.source import LocalSource
@@ -62,6 +62,7 @@ class MirrorServices:
     doubt: Callable[[], Awaitable[str | None]]
     """Returns why objects may be missing or outdated here, and what to do. While it does, nothing
     is deleted at the destination, and no copy is replaced with an older object."""
+    restore: RestoreCheck
     limits: Sequence[Limit] = ()
     """The node's bandwidth limits."""
 
@@ -312,13 +313,18 @@ class Mirrors:
             await count_source(source, report, settings.name)
             if await prepare_bucket(client, settings, services.catalog, services.nodes()):
                 report.add_note(settings.name, "", "The remote bucket was missing and was created.")
-            destination = RemoteDestination(client, record, uploads, pacer, services.doubt)
+            destination = RemoteDestination(
+                client, record, uploads, pacer, services.doubt, services.restore
+            )
             options = RunOptions(CONCURRENCY, destination.note_extra if settings.delete else None)
             retry = Retrier(report)
             await copy_bucket(source, destination, report, settings.name, options, retry)
             await uploads.abort_all()
             if destination.needs_review:
                 await Review(source, destination, settings, run, retry, CONCURRENCY).run()
+        counts = report.sum()
+        if settings.delete and not counts.failed and not counts.conflicts:
+            await services.restore.settle(settings)
 
     def _source(self, settings: Settings) -> LocalSource:
         bucket = BucketId(bytes.fromhex(settings.bucket_id))
