@@ -376,7 +376,7 @@ def claim(
             f"{path} holds a backup of this node's data under its earlier id"
             f" ({index.owner.node[:16]}; it is now {claimant.owner.node[:16]}), because its file"
             " node_key was lost or replaced. To keep the new id, choose a new or empty folder. To"
-            " get the old one back, restore this backup with `--into DIR`, stop the node, and copy"
+            " get the old one back, restore this backup with --into DIR, stop the node, and copy"
             " node_key and node_key.pub from DIR/meta to its metadata directory."
         )
     elif index.owner.node != claimant.owner.node:

@@ -12,6 +12,7 @@ from garage_lite.backup import source as source_module
 from garage_lite.backup.create import create
 from garage_lite.backup.folder import Folder, describe
 from garage_lite.backup.format import INDEX, INDEX_COPY, BackupFailed, block_path
+from garage_lite.backup.history import UNREADABLE_ADVICE
 from garage_lite.backup.source import stopped_node
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import DataDirError, InvalidArgument
@@ -182,6 +183,7 @@ async def test_lost_blocks_are_named_and_displace_nothing():
         assert created.generation.problems == [
             "Blocks that the node has lost: 1",
             "Incomplete object: photos/a",
+            UNREADABLE_ADVICE,
         ]
         with pytest.raises(BackupFailed, match=r"incomplete.*--partial.*--last-complete"):
             await restored(host)

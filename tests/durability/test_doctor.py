@@ -71,6 +71,11 @@ def test_a_node_without_its_log_is_not_called_sound(node: NodeProcess) -> None:
     (log,) = node.directory.rglob("log-*")
     log.write_bytes(log.read_bytes()[:-4096])
     code, said = doctor(node)
+    assert code == 0 and "truncated" not in said and "may be missing" not in said, said
+    (sequence,) = node.directory.rglob("sequence-*")
+    sequence.rename(node.directory / "aside")
+    code, said = doctor(node)
+    (node.directory / "aside").rename(sequence)
     assert code == 0 and "truncated" in said and "the last writes may be missing" in said, said
     log.unlink()
     code, said = doctor(node)

@@ -362,16 +362,23 @@ def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
     if names and not uses:
         _warn(found, findings, found.directory, "it has no log file")
     before = ""
+    short: list[str] = []
     for use in uses:
         path = numbered_path(found.directory, LOG_PREFIX, use)
         name = path.rpartition("/")[2]
-        damage = _replay_one(found, path, use, names, findings)
+        damage = _replay_one(found, path, use, names, findings, short)
         for line in damage:
             findings.damage("log", path, line)
             found.damage.append(f"{path}: {line}")
             found.damaged_logs += [each for each in (before, name) if each]
         before = name
     recorded = recorded_sequence(names)
+    if recorded and recorded == found.sequence:
+        # No record is missing. Only a snapshot, which has no spare, may be behind its node.
+        has_spare = any(name.startswith(SPARE_PREFIX) for name in names)
+        short = [path for path in short if not has_spare and path.endswith(f"/{before}")]
+    for path in short:
+        _warn(found, findings, path, "it is truncated or comes from a snapshot")
     if recorded > found.sequence and (found.sequence or not found.possible_losses):
         path, line = missing_end(found.directory, uses, found.sequence, recorded)
         findings.damage("log", path, line)
@@ -382,8 +389,14 @@ def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
 
 
 def _replay_one(
-    found: ExaminedStore, path: str, use: int, names: list[str], findings: Findings
+    found: ExaminedStore,
+    path: str,
+    use: int,
+    names: list[str],
+    findings: Findings,
+    short: list[str],
 ) -> list[str]:
+    """Return the file's damage. Its path is added to `short` if it is intact but not full size."""
     damage: list[str] = []
     try:
         content, holes = read_skipping_bad_pages(found.files, path)
@@ -415,7 +428,7 @@ def _replay_one(
         text = f"the record at byte {reader.end} is damaged or was never finished (a power cut)"
         _warn(found, findings, path, text)
     elif is_short or (not has_spare and size < LOG_FILE_BYTES):
-        _warn(found, findings, path, "it is truncated or comes from a snapshot")
+        short.append(path)
     return damage
 
 
