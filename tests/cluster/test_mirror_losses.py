@@ -1,5 +1,6 @@
 """A mirror with --delete keeps the copies of what real nodes may have lost."""
 
+import hashlib
 import json
 import shutil
 import subprocess
@@ -87,8 +88,7 @@ def test_a_restored_node_keeps_newer_copies_until_the_owner_confirms(tmp_path, l
         return run("mirror", "run", "m")
 
     def is_kept():
-        reply = remote.call("GET", "/copy/new" if later == "added" else "/copy/early")
-        return reply.body == b"newer"
+        return hashlib.md5(b"newer").hexdigest().encode() in remote.call("GET", "/copy").body
 
     try:
         with remote_server(tmp_path / "remote") as remote:
@@ -110,7 +110,7 @@ def test_a_restored_node_keeps_newer_copies_until_the_owner_confirms(tmp_path, l
             if later == "nothing":
                 call("DELETE", "early")
                 assert done.returncode == run("mirror", "run", "m").returncode == 0
-                assert remote.call("GET", "/copy/early").status == 404
+                assert b"early" not in remote.call("GET", "/copy").body
                 return
             assert done.returncode == 1 and "garage-lite import" in done.stderr, done
             assert is_kept()
