@@ -151,6 +151,21 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
         check_all(node, key, sorted({*stored, "again"} - {*gone})[::5], size, gone[:20])
 
 
+def test_deletes_work_on_btrfs_that_another_program_keeps_full(tmp_path):
+    """The log's preallocated pages are of no use there, because every write needs new space."""
+    with node_with_disk("btrfs", tmp_path, with_metadata=True) as node:
+        key = begun(node, BUCKET)
+        stored = sorted(Work(node, key, itertools.islice(names("old"), 6), put(200_000)).wait())
+        until(lambda: len([*node.directory.glob("meta/metalog/spare-*")]) == 2, node)
+        for name in stored[:2]:
+            for _ in range(2):
+                fill_up(node.directory / "ballast")
+                os.sync()
+            with contextlib.closing(connect(node, key)) as client:
+                assert delete(client, name), node.log_tail()
+        check_all(node, key, stored[2:], 200_000, stored[:2])
+
+
 def has_moved_records(pack, size):
     """Return whether compaction has cut a step off a pack of `size` bytes, or has removed it."""
     try:

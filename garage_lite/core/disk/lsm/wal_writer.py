@@ -135,7 +135,7 @@ class WalWriter:
                 start += count
                 if is_first:
                     self.record_sequence()
-            elif not self._truncate_unwritten():
+            elif not (self._truncate_unwritten() or self._free_spare_extents()):
                 return start
         return start
 
@@ -236,6 +236,21 @@ class WalWriter:
         self._file.sync()
         was_cut, self._is_truncated = self._is_truncated, True
         return not was_cut
+
+    def _free_spare_extents(self) -> bool:
+        """On btrfs, turn a spare file into free space, and return whether there was one.
+
+        Writing into the spare would need new space too. It is replaced once there is room.
+        """
+        if not self._files.keeps_partial_extents(self._directory):
+            return False
+        try:
+            spare = self.spares.pop()
+        except IndexError:
+            return False
+        self._files.remove(numbered_path(self._directory, SPARE_PREFIX, spare))
+        self._files.sync_file_system(self._directory)
+        return True
 
     def _begin_file(self, record_bytes: int) -> None:
         """Open a file that has room for a record. On a full disk it may be a small one."""
