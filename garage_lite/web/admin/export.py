@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
-from garage_lite.core.errors import InvalidArgument, NoSuchKey, NoSuchVersion
+from garage_lite.core.errors import ContentGone, InvalidArgument, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KEY_BYTES_MAX, KIB
 from garage_lite.core.model.objects import ObjectVersion
@@ -82,7 +82,11 @@ async def _read(objects: Objects, context: StoreContext, parameters: Any) -> Rpc
         case [bytes() as raw, str() as md5] if version.meta.needs_customer_key:
             customer_key = CustomerKey.checked(raw, md5)
     content = _content(objects, bucket_id, version, customer_key)
-    await anext(content)
+    try:
+        await anext(content)
+    except ContentGone:
+        await objects.check_not_lost(bucket_id, key, version)
+        raise
     return RpcReply([list(version.timestamp), version.encode()], content)
 
 

@@ -302,5 +302,5 @@ async def test_a_gap_in_the_list_of_parts_is_neither_read_nor_copied_over(w: Wor
     await w.metadata.commit([(first, None)])
     with pytest.raises(Unavailable):
         await w.get(b"key")
-    with pytest.raises(Unavailable):
+    with pytest.raises(BlockMissing, match="was lost"):
         await copy_part(w, await create(w), 1, b"key")

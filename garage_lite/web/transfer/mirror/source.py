@@ -125,7 +125,11 @@ class LocalSource:
     ) -> AsyncGenerator[bytes, None]:
         try:
             with _local_errors():
-                stream = await self._objects.read(self._bucket, version, *span)
+                try:
+                    stream = await self._objects.read(self._bucket, version, *span)
+                except errors.ContentGone:
+                    await self._objects.check_not_lost(self._bucket, entry.key.encode(), version)
+                    raise
                 async with aclosing(stream):
                     async for chunk in stream:
                         yield chunk
