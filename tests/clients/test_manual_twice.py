@@ -10,6 +10,7 @@ import shlex
 import subprocess
 import threading
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 from botocore.exceptions import ClientError
@@ -151,7 +152,8 @@ def prepare(shell, page):
         s3.create_bucket(Bucket="backups")
         for bucket in ("photos", "backups"):
             shell.run(f"garage-lite bucket versioning {bucket} --enable")
-        return {"GK31c2f218a2e44f485b94239e": stolen, '"yesterday 18:30"': '"1 second ago"'}
+        now = datetime.now(UTC).isoformat()
+        return {"GK31c2f218a2e44f485b94239e": stolen, '"yesterday 18:30"': now}
     if page == "object-lock.md":
         upload = "aws s3api put-object --bucket backups --key disk.img --body token.txt"
         return {"aws s3api put-object-retention": f"{upload}\naws s3api put-object-retention"}

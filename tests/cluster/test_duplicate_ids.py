@@ -51,8 +51,10 @@ def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int
         assert client.call("PUT", BUCKET, "key", body=b"x" * 5000).status == 200
         client.close()
         assert statuses(asked(whole, copied)) == SERVED
+        copied.freeze()  # A running node renames files.
         for name in ("meta", "data"):
             shutil.copytree(copied.directory / name, twin.directory / name, dirs_exist_ok=True)
+        copied.thaw()
         twin.start()
         cluster.until(lambda: TOLD in twin.log.read_text(), 60)
         replies = asked(whole, twin)

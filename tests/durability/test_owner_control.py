@@ -64,9 +64,11 @@ def prepare(cluster):
 
 
 def take_control(node, key):
-    node.cli("bucket", "set-quotas", BUCKET, "--max-size", "20MB")
-    node.cli("bucket", "deny", "other", "--read", "--key", "load")
-    node.cli("bucket", "public", "other", "--disable")
+    for _ in range(2):
+        node.cli("bucket", "set-quotas", BUCKET, "--max-size", "20MB")
+        node.cli("bucket", "deny", "other", "--read", "--key", "load")
+        node.cli("bucket", "public", "other", "--disable")
+    assert key.access_key in node.cli("bucket", "vault", BUCKET)
     node.cli("admin-token", "delete", "--yes", "monitoring")
     node.cli("node", "limit", "10G")
     node.cli("bucket", "remove-preset", BUCKET, "--key", key.access_key)

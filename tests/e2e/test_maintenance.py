@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from garage_lite.appliance.main import DISK_GONE_STATUS
-from garage_lite.core.disk.lsm.recovery import MANIFEST
+from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_COPY
 from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
@@ -123,7 +123,8 @@ def store_a_file(box):
 def test_damaged_metadata_is_repaired_from_the_failure_page(browser: Browser, box: SetUp) -> None:
     is_readable, cookie = store_a_file(box), box.log_in()
     box.stop()
-    (box.storage / "meta/metalog" / MANIFEST).write_bytes(b"damaged" * 20)
+    for name in (MANIFEST, MANIFEST_COPY):
+        (box.storage / "meta/metalog" / name).write_bytes(b"damaged" * 20)
     box.start()
     wait_for(box, "/", 503, {"Cookie": f"gl_s={cookie}"})
     with opened(browser) as (page, watched):

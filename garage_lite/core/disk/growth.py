@@ -51,9 +51,12 @@ def removed_versions(rows: Iterable[Row]) -> list[bytes]:
     ]
 
 
-def is_control(rows: Iterable[Row]) -> bool:
-    """Return whether the rows change buckets, keys, tokens or settings, and store no data."""
-    shared = [key for key, _ in rows if not is_local(key)]
+def is_control(keys: Iterable[bytes]) -> bool:
+    """Return whether a write sets buckets, keys, tokens or settings, and stores no data.
+
+    `keys` include the rows that it leaves as they are, so that the owner can repeat a command.
+    """
+    shared = [key for key in keys if not is_local(key)]
     return bool(shared) and all(
         is_catalog(key) or key[TABLE_AT] == Table.BUCKET_STATE for key in shared
     )

@@ -149,7 +149,7 @@ class Replica:
             space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
         reserve = _CONTROL if control else _DELETION if deletes_only else _NONE
         try:
-            written: Awaitable[object] = self._commit(rows, reserve, over_limit)
+            written: Awaitable[object] = self._commit(changes, rows, reserve, over_limit)
             if is_low and single_node and (removed := removed_versions(rows)):
                 written = asyncio.gather(written, *self._drop(removed, now_ms))
             await written
@@ -161,7 +161,7 @@ class Replica:
         changes = [Removal(key) for key in tombstones]
         try:
             rows = plan_changes(changes, self.latest, now_ms, single_node=True, is_low=True)
-            return [self._commit(rows, _DELETION, False)]
+            return [self._commit(changes, rows, _DELETION, False)]
         except NodeError:
             return []
 
@@ -196,7 +196,7 @@ class Replica:
         return DiskFull(cause) if self.space is None else self.space.disk_error(cause)
 
     def _commit(
-        self, rows: Sequence[Row], reserve: Reserve, is_needed: bool
+        self, changes: Sequence[Change], rows: Sequence[Row], reserve: Reserve, is_needed: bool
     ) -> asyncio.Future[None]:
         # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
         # caller is cancelled in the meantime.
@@ -205,7 +205,7 @@ class Replica:
             return self._store.commit(rows, reserve=reserve, then=then)
         except DiskFull:
             # Most writers cannot know what their rows do on this replica.
-            if is_control(rows):
+            if is_control(change.key for change in changes):
                 reserve = _CONTROL
             elif reserve:
                 raise

@@ -43,6 +43,8 @@ async def eat(w: S3World) -> None:
 
 async def fill(w: S3World, seed: int) -> int:
     """Fill the disk and return how many objects fit. Assert that PUT and UploadPart then fail."""
+    begun = await w.call("POST", "/bucket/mp", "uploads=")
+    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
     for number in range(OBJECTS_MAX):
         content = pattern(OBJECT_BYTES, seed + number)
         answer = await w.call("PUT", f"/bucket/{number}", body=content)
@@ -51,8 +53,6 @@ async def fill(w: S3World, seed: int) -> int:
         assert (await w.call("GET", f"/bucket/{number}")).body == content
     assert (answer.status, answer.code) == (503, "ServiceUnavailable")
     assert b"disk full" in answer.body
-    begun = await w.call("POST", "/bucket/mp", "uploads=")
-    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
     # Compaction may free some megabytes at any time, so the part is too large for that.
     content = pattern(DISK_MIB // 2 * 1024 * KIB, seed + OBJECTS_MAX)
     part = await w.call("PUT", "/bucket/mp", f"partNumber=1&uploadId={upload}", body=content)
