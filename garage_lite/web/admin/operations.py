@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
 from typing import Any, Final
@@ -96,6 +96,12 @@ class AdminOperation:
     """For a per-node operation whose body is a list, the parameter that receives the list."""
     bearer_member: str | None = None
     """The parameter that receives the HTTP request's own bearer token."""
+    refreshes_catalog: bool = False
+    """Whether it reads buckets, keys or tokens, which may have been created on another node."""
+
+
+def _fresh(operation: AdminOperation) -> AdminOperation:
+    return replace(operation, refreshes_catalog=True)
 
 
 def _post(run: Run, query: tuple[str, ...] = (), body: BodyForm = BodyForm.WHOLE) -> AdminOperation:
@@ -175,41 +181,47 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "ApplyClusterLayout": _post(layout.apply_layout),
     "RevertClusterLayout": _post(layout.revert_layout, body=BodyForm.NONE),
     "ClusterLayoutSkipDeadNodes": _post(layout.skip_dead_nodes),
-    "ListAdminTokens": AdminOperation(tokens.list_tokens),
-    "GetAdminTokenInfo": AdminOperation(tokens.get_token, query=("id", "search")),
-    "GetCurrentAdminTokenInfo": AdminOperation(
-        tokens.get_current_token, bearer_member="admin_token"
+    "ListAdminTokens": _fresh(AdminOperation(tokens.list_tokens)),
+    "GetAdminTokenInfo": _fresh(AdminOperation(tokens.get_token, query=("id", "search"))),
+    "GetCurrentAdminTokenInfo": _fresh(
+        AdminOperation(tokens.get_current_token, bearer_member="admin_token")
     ),
-    "CreateAdminToken": _post(tokens.create_token),
-    "UpdateAdminToken": _post(tokens.update_token, ("id",), BodyForm.MEMBER),
-    "DeleteAdminToken": _post(tokens.delete_token, ("id",), BodyForm.NONE),
-    "ListKeys": AdminOperation(access_keys.list_keys, query=_PAGE),
-    "ListKeysInfo": AdminOperation(access_keys.list_keys_info, query=_PAGE),
-    "GetKeyInfo": AdminOperation(access_keys.get_key, query=("id", "search", "showSecretKey")),
-    "CreateKey": _post(access_keys.create_key),
-    "ImportKey": _post(access_keys.import_key),
-    "UpdateKey": _post(access_keys.update_key, ("id",), BodyForm.MEMBER),
-    "DeleteKey": _post(access_keys.delete_key, ("id",), BodyForm.NONE),
-    "ListBuckets": AdminOperation(buckets.list_buckets, query=_PAGE),
-    "ListBucketsInfo": AdminOperation(buckets.list_buckets_info, query=_PAGE),
-    "GetBucketInfo": AdminOperation(buckets.get_bucket, query=("id", "globalAlias", "search")),
-    "CreateBucket": _post(buckets.create_bucket),
-    "UpdateBucket": _post(buckets.update_bucket, ("id",), BodyForm.MEMBER),
-    "DeleteBucket": _post(buckets.delete_bucket, ("id",), BodyForm.NONE),
-    "CleanupIncompleteUploads": _post(buckets.cleanup_incomplete_uploads),
-    "GetBucketPolicy": AdminOperation(access.get_policy, query=("bucketId",)),
-    "SetBucketPolicy": _post(access.set_policy),
-    "DeleteBucketPolicy": _post(access.delete_policy),
-    "SetBucketPublicAccessBlock": _post(access.set_public_access_block),
-    "SetBucketObjectAcls": _post(access.set_object_acls),
-    "SetBucketPublic": _post(access.set_public),
-    "SetBucketVersioning": _post(versions.set_versioning),
-    "GetBucketVersionUsage": AdminOperation(versions.get_usage, query=("bucketId", "after")),
-    "EmptyBucket": _post(versions.empty_bucket),
-    "SetBucketEncryption": _post(encryption.set_bucket_encryption),
-    "GetNewBucketEncryption": AdminOperation(encryption.get_new_bucket_encryption),
-    "SetNewBucketEncryption": _post(encryption.set_new_bucket_encryption),
-    "InspectObject": AdminOperation(objects.inspect_object, query=("bucketId", "key")),
+    "CreateAdminToken": _fresh(_post(tokens.create_token)),
+    "UpdateAdminToken": _fresh(_post(tokens.update_token, ("id",), BodyForm.MEMBER)),
+    "DeleteAdminToken": _fresh(_post(tokens.delete_token, ("id",), BodyForm.NONE)),
+    "ListKeys": _fresh(AdminOperation(access_keys.list_keys, query=_PAGE)),
+    "ListKeysInfo": _fresh(AdminOperation(access_keys.list_keys_info, query=_PAGE)),
+    "GetKeyInfo": _fresh(
+        AdminOperation(access_keys.get_key, query=("id", "search", "showSecretKey"))
+    ),
+    "CreateKey": _fresh(_post(access_keys.create_key)),
+    "ImportKey": _fresh(_post(access_keys.import_key)),
+    "UpdateKey": _fresh(_post(access_keys.update_key, ("id",), BodyForm.MEMBER)),
+    "DeleteKey": _fresh(_post(access_keys.delete_key, ("id",), BodyForm.NONE)),
+    "ListBuckets": _fresh(AdminOperation(buckets.list_buckets, query=_PAGE)),
+    "ListBucketsInfo": _fresh(AdminOperation(buckets.list_buckets_info, query=_PAGE)),
+    "GetBucketInfo": _fresh(
+        AdminOperation(buckets.get_bucket, query=("id", "globalAlias", "search"))
+    ),
+    "CreateBucket": _fresh(_post(buckets.create_bucket)),
+    "UpdateBucket": _fresh(_post(buckets.update_bucket, ("id",), BodyForm.MEMBER)),
+    "DeleteBucket": _fresh(_post(buckets.delete_bucket, ("id",), BodyForm.NONE)),
+    "CleanupIncompleteUploads": _fresh(_post(buckets.cleanup_incomplete_uploads)),
+    "GetBucketPolicy": _fresh(AdminOperation(access.get_policy, query=("bucketId",))),
+    "SetBucketPolicy": _fresh(_post(access.set_policy)),
+    "DeleteBucketPolicy": _fresh(_post(access.delete_policy)),
+    "SetBucketPublicAccessBlock": _fresh(_post(access.set_public_access_block)),
+    "SetBucketObjectAcls": _fresh(_post(access.set_object_acls)),
+    "SetBucketPublic": _fresh(_post(access.set_public)),
+    "SetBucketVersioning": _fresh(_post(versions.set_versioning)),
+    "GetBucketVersionUsage": _fresh(
+        AdminOperation(versions.get_usage, query=("bucketId", "after"))
+    ),
+    "EmptyBucket": _fresh(_post(versions.empty_bucket)),
+    "SetBucketEncryption": _fresh(_post(encryption.set_bucket_encryption)),
+    "GetNewBucketEncryption": _fresh(AdminOperation(encryption.get_new_bucket_encryption)),
+    "SetNewBucketEncryption": _fresh(_post(encryption.set_new_bucket_encryption)),
+    "InspectObject": _fresh(AdminOperation(objects.inspect_object, query=("bucketId", "key"))),
     "RestoreBucket": _post(bucket_restore.restore_bucket),
     "ListBucketRestores": AdminOperation(bucket_restore.list_restores, query=("bucketId",)),
     "CancelBucketRestore": _post(bucket_restore.cancel_restore),
@@ -222,15 +234,15 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "ListImports": AdminOperation(imports.list_imports),
     "GetImport": AdminOperation(imports.get_import, query=("id",)),
     "CancelImport": _post(imports.cancel_import),
-    "AllowBucketKey": _post(buckets.allow_key),
-    "DenyBucketKey": _post(buckets.deny_key),
-    "SetBucketObjectLock": _post(object_lock.set_object_lock),
-    "SetBucketMaxRetention": _post(object_lock.set_max_retention),
-    "CreateVault": _post(presets.create_vault),
-    "AllowBucketKeyPrefix": _post(presets.allow_prefix),
-    "RemoveBucketKeyPreset": _post(presets.remove_preset),
-    "AddBucketAlias": _post(buckets.add_alias),
-    "RemoveBucketAlias": _post(buckets.remove_alias),
+    "AllowBucketKey": _fresh(_post(buckets.allow_key)),
+    "DenyBucketKey": _fresh(_post(buckets.deny_key)),
+    "SetBucketObjectLock": _fresh(_post(object_lock.set_object_lock)),
+    "SetBucketMaxRetention": _fresh(_post(object_lock.set_max_retention)),
+    "CreateVault": _fresh(_post(presets.create_vault)),
+    "AllowBucketKeyPrefix": _fresh(_post(presets.allow_prefix)),
+    "RemoveBucketKeyPreset": _fresh(_post(presets.remove_preset)),
+    "AddBucketAlias": _fresh(_post(buckets.add_alias)),
+    "RemoveBucketAlias": _fresh(_post(buckets.remove_alias)),
     "GetNodeInfo": _on_node(node.get_node_info, "GET", BodyForm.NONE),
     "GetNodeStatistics": _on_node(node.get_node_statistics, "GET", BodyForm.NONE),
     "CreateMetadataSnapshot": _on_node(
@@ -248,22 +260,6 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "RetryBlockResync": _on_node(blocks.retry_block_resync),
     "PurgeBlocks": _on_node(blocks.purge_blocks, list_member="blockHashes"),
 }
-
-_CATALOG_OPERATIONS: Final = frozenset(
-    name
-    for name, one in OPERATIONS.items()
-    if one.run.__module__
-    in {
-        access.__name__,
-        access_keys.__name__,
-        buckets.__name__,
-        encryption.__name__,
-        objects.__name__,
-        tokens.__name__,
-    }
-    | {object_lock.__name__, presets.__name__, versions.__name__}
-)
-"""Operations on buckets, access keys and tokens, which may have been created on another node."""
 
 
 def operation(name: str) -> AdminOperation:
@@ -293,7 +289,7 @@ async def call(
     try:
         if wanted.per_node:
             return await _on_nodes(context, name, wanted, fields)
-        if name in _CATALOG_OPERATIONS:
+        if wanted.refreshes_catalog:
             # Reads may use the local catalog if the other nodes are unreachable. Changes still need
             # those nodes.
             with contextlib.suppress(Unavailable):
