@@ -5,13 +5,14 @@ This module defines only the version and the feature list.
     __main__       entry point of the `garage-lite` command
     node           composition root: builds, starts and stops a node's components
     logs           log formats and levels
+    log_targets    the log targets of earlier releases
     system         the machine's clocks, randomness, CPU count and memory
     systemd        status notification, watchdog and socket activation
     units          parsing and formatting of sizes and durations
     core/          storage engine, replication and the object store, without HTTP
     web/           the S3, K2V, website and Admin APIs, and the console
     config/        garage.toml, the environment and secrets
-    backup/        backup and restore of a single node
+    services/      backup, export, import, mirrors and certificates
     server/        a configured node as a process
     appliance/     a node that is set up in the browser
     privileged/    the appliance's root service for disks, clock, Wi-Fi and upgrades

@@ -1,6 +1,6 @@
 """Logging to stderr, one line per event, in human-readable, journald or JSON format.
 
-    2026-11-22T17:47:40.123456Z  INFO core.cluster.rpc: listening on [::]:3901
+    2026-11-22T17:47:40.123456Z  INFO core.net.mesh.mesh: listening on [::]:3901
 
 These environment variables control the output:
 
@@ -10,9 +10,9 @@ These environment variables control the output:
     GARAGE_LITE_LOG, RUST_LOG     levels, such as "debug" or "info,core.cluster=debug"
     NO_COLOR=1                    no colours, even on a terminal
 
-GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are logger names without the package prefix.
-The Rust spelling, garage_lite::core::cluster, is also accepted. Users filter by these names, so a
-module that moves keeps the logger name that it was released with.
+GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are module names without the package prefix,
+or the targets of earlier releases (log_targets.py). The Rust spelling, garage_lite::core::cluster,
+is also accepted.
 
 Line breaks and control characters in messages are escaped, so a client cannot forge a log line.
 """
@@ -28,6 +28,8 @@ from contextlib import nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, TextIO
+
+from garage_lite.log_targets import RELEASED
 
 PACKAGE: Final = "garage_lite"
 SYSLOG: Final = "/dev/log"
@@ -98,7 +100,22 @@ def levels(environ: Mapping[str, str], default_level: str = "info") -> dict[str,
             found[PACKAGE] = value
         else:
             found[f"{PACKAGE}.{target.removeprefix(PACKAGE + '.')}"] = value
-    return found
+    return found | _levels_by_released_target(found)
+
+
+def _levels_by_released_target(found: Mapping[str, int]) -> dict[str, int]:
+    """Return the level of each module that is matched most closely by a former target."""
+
+    def closest(target: str) -> tuple[int, int]:
+        name = f"{PACKAGE}.{target}."
+        return max((one.count("."), found[one]) for one in found if name.startswith(f"{one}."))
+
+    chosen = {}
+    for module, targets in RELEASED.items():
+        depth, level = max(map(closest, targets.split()))
+        if depth >= max(1, closest(module)[0]):
+            chosen[f"{PACKAGE}.{module}"] = level
+    return chosen
 
 
 def handler_for(environ: Mapping[str, str], stream: TextIO) -> logging.Handler:
@@ -291,5 +308,7 @@ class JsonFormat(PlainFormat):
         return json.dumps(_event(now_us, level, target, message), ensure_ascii=False)
 
 
-def _event(now_us: int, level: str, target: str, message: str) -> dict[str, object]:
-    return {"timestamp": _time(now_us), "level": level, "target": target, "message": message}
+def _event(now_us: int, level: str, module: str, message: str) -> dict[str, object]:
+    target = RELEASED.get(module, module).partition(" ")[0]
+    fields = {"timestamp": _time(now_us), "level": level, "target": target, "message": message}
+    return {**fields} if module == target else {**fields, "module": module}

@@ -19,7 +19,7 @@ from typing import Final
 
 from garage_lite.core.tasks import in_background
 
-log = logging.getLogger("garage_lite.supervisor")
+log = logging.getLogger(__name__)
 
 PINGS_PER_PERIOD: Final = 3
 """Watchdog pings per watchdog timeout. systemd recommends two."""

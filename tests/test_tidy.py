@@ -48,9 +48,10 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.workers",),
     ("updates",),
     ("privileged", "units", "systemd"),
+    ("log_targets",),
     ("web", "config", "system", "logs"),
     ("node",),
-    ("backup",),
+    ("services",),
     ("server",),
     ("appliance",),
     ("cli",),
@@ -74,12 +75,12 @@ BANNED_IN_PURE = {
 }  # fmt: skip
 
 IO_MODULES: dict[str, tuple[str, ...]] = {
-    "aiohttp": ("web", "node", "server.discovery", "server.https", "server.otlp"),
+    "aiohttp": ("web", "services", "node", "server.discovery", "server.https", "server.otlp"),
     "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
     "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
     "os": (
-        "backup.host",
+        "services.backup.host",
         "privileged.commands",
         "config",
         "core.disk.fs.files",
@@ -88,7 +89,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "system",
         "updates",
     ),
-    "pathlib": ("config", "cli", "core.disk.fs.lock", "web"),
+    "pathlib": ("config", "cli", "core.disk.fs.lock", "services", "web"),
     "random": (),
     "secrets": (),
     "shutil": (),
@@ -103,13 +104,13 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "server.main",
         "systemd",
         "web.http.server",
-        "web.https.probe",
+        "services.certificates.probe",
     ),
     "ssl": (
         "server.discovery",
         "web.http.tls",
-        "web.https.probe",
-        "web.transfer.client.connection",
+        "services.certificates.probe",
+        "services.transfer.client.connection",
     ),
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
@@ -283,6 +284,10 @@ def test_time_comes_in_through_the_clock() -> None:
         and (node.func.value.id, node.func.attr) in CLOCK_CALLS
     ]
     assert not bad
+
+
+def test_loggers_have_the_name_of_their_module() -> None:
+    assert not [m.name for m in modules() if 'getLogger("' in m.path.read_text()]
 
 
 def test_files_and_functions_are_within_their_limits() -> None:

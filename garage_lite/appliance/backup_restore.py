@@ -16,10 +16,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from garage_lite.appliance.backup_search import BackupSearch, describe_backup, search
-from garage_lite.backup.destination import Destination
-from garage_lite.backup.host import Host
-from garage_lite.backup.restore import DataMissing, restore
-from garage_lite.backup.settings import CONFIG_NAME
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.core.disk.fs.atomic import read_whole
@@ -31,6 +27,10 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused
+from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.restore import DataMissing, restore
+from garage_lite.services.backup.settings import CONFIG_NAME
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.machine import FoundBackup, RestoreFailure, RestorePlan

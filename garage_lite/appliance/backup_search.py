@@ -11,12 +11,12 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.backup.folder import describe
-from garage_lite.backup.format import INDEX, INDEX_COPY, BackupFailed
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
 from garage_lite.core.ports import Files
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume
+from garage_lite.services.backup.folder import describe
+from garage_lite.services.backup.format import INDEX, INDEX_COPY, BackupFailed
 from garage_lite.web.console.state.machine import FoundBackup
 
 log = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
 from garage_lite.core.text import card
 
-log = logging.getLogger("garage_lite.appliance")
+log = logging.getLogger(__name__)
 
 _FILE_BYTES_MAX: Final = 64 * KIB
 

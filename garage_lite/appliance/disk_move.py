@@ -17,11 +17,11 @@ from typing import Final
 
 from garage_lite.appliance.config_edit import read_settings, with_setting
 from garage_lite.appliance.data_locations import DATA, METADATA, MOVING
-from garage_lite.backup.host import Host, is_within, parent_of
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.core.limits import GIB, KIB, MIB
 from garage_lite.core.ports import File, OpenMode
+from garage_lite.services.backup.host import Host, is_within, parent_of
 
 _SPARE_BYTES: Final = GIB
 """The space that must remain free on the new disk."""

@@ -31,7 +31,6 @@ from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.role import assign_role
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.appliance.setup_notice import publishing_setup_notice
-from garage_lite.backup.host import Host
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
 from garage_lite.config.paths import typed_path
@@ -62,6 +61,7 @@ from garage_lite.server.main import (
     serving,
     tune_interpreter,
 )
+from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import notify_launcher
@@ -71,7 +71,7 @@ from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.machine import DataLocation, SetupPlan
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
 
-log = logging.getLogger("garage_lite.appliance")
+log = logging.getLogger(__name__)
 
 CONFIG_NAME: Final = "garage.toml"
 CONFIG_BYTES_MAX: Final = 64 * KIB

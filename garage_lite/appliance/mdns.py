@@ -24,7 +24,7 @@ from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
 from garage_lite.web.console.state.context import Console
 
-log = logging.getLogger("garage_lite.surroundings")
+log = logging.getLogger(__name__)
 
 RECONNECT_SECONDS: Final = 10.0
 """Interval between searches for disconnected peers."""

@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.appliance.settings import SettingsFile
-from garage_lite.backup.host import Host
 from garage_lite.config import Config, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME
@@ -26,6 +25,7 @@ from garage_lite.core.findings import Severity
 from garage_lite.core.limits import KIB
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.node import METALOG
+from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import JobState, OfflineJob
 
 if TYPE_CHECKING:

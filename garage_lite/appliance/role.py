@@ -14,7 +14,7 @@ from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.node import Node
 from garage_lite.web.console.state.machine import SetupPlan
 
-log = logging.getLogger("garage_lite.appliance")
+log = logging.getLogger(__name__)
 
 LAYOUT_SECONDS_MAX: Final = 60.0
 """How long a joining node waits for the cluster's layout."""

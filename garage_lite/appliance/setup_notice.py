@@ -19,7 +19,7 @@ from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
 from garage_lite.web.console.state.context import Console
 
-log = logging.getLogger("garage_lite.announcement")
+log = logging.getLogger(__name__)
 
 HOSTS_MAX: Final = 5
 POLL_SECONDS: Final = 5.0

@@ -26,7 +26,7 @@ IMPORTS: Final = (
         value_option("--region", "REGION", "Region of the source [detected]"),
         value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format", kind="file"),
         flag("--detach", "Return once the import has started"),
-        run="remote.transfer.imports:start",
+        run="remote.imports:start",
     ),
     command(
         "import-status",
@@ -34,6 +34,6 @@ IMPORTS: Final = (
         Positional("ID", "Id of an earlier import, or its prefix", required=False),
         flag("--list", "List the recent imports and their progress instead"),
         flag("--cancel", "Stop the running import"),
-        run="remote.transfer.imports:status",
+        run="remote.imports:status",
     ),
 )

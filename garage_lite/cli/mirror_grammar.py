@@ -33,7 +33,7 @@ MIRRORS: Final = (
         ),
         value_option("--name", "NAME", "Name of the mirror [the bucket's]"),
         *_OPTIONS,
-        run="remote.transfer.mirror:add",
+        run="remote.mirror:add",
     ),
     command(
         "mirror set",
@@ -44,22 +44,20 @@ MIRRORS: Final = (
         flag("--credentials", "Replace the key, from the environment or a prompt"),
         flag("--pause", "Stop copying"),
         flag("--resume", "Continue copying"),
-        run="remote.transfer.mirror:change",
+        run="remote.mirror:change",
     ),
-    command(
-        "mirror run", "Run a mirror now and wait for it", _NAME, run="remote.transfer.mirror:run"
-    ),
+    command("mirror run", "Run a mirror now and wait for it", _NAME, run="remote.mirror:run"),
     command(
         "mirror status",
         "Show this node's mirrors, or the report of one",
         Positional("NAME", "Name of a mirror", required=False),
-        run="remote.transfer.mirror:status",
+        run="remote.mirror:status",
     ),
     command(
         "mirror remove",
         "Remove a mirror, and keep its copy on the server",
         flag("--yes", "Confirm the removal"),
         _NAME,
-        run="remote.transfer.mirror:remove",
+        run="remote.mirror:remove",
     ),
 )

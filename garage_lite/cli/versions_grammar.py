@@ -15,14 +15,14 @@ VERSIONS: Final = (
         _BUCKET,
         flag("--enable", "Keep the versions that are overwritten or deleted"),
         flag("--suspend", "Stop keeping them; existing versions remain"),
-        run="remote.versions.commands:versioning",
+        run="remote.versions:versioning",
     ),
     command(
         "bucket empty",
         "Permanently delete all objects, old versions and incomplete uploads",
         _BUCKET,
         flag("--yes", "Confirm the deletion"),
-        run="remote.versions.commands:empty",
+        run="remote.versions:empty",
     ),
     command(
         "bucket purge-writes",

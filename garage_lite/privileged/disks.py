@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.protocol import HostDisk, Refused
 
-log = logging.getLogger("garage_lite.caretaker.disks")
+log = logging.getLogger(__name__)
 
 _COLUMNS: Final = "NAME,TYPE,SIZE,MODEL,SERIAL,WWN,TRAN,RM,RO,FSTYPE,LABEL,UUID,MOUNTPOINTS"
 _NAMES: Final = re.compile(r"[hsv]d[a-z]{1,3}|xvd[a-z]|nvme\d{1,3}n\d{1,3}|mmcblk\d{1,2}")

@@ -12,7 +12,7 @@ from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.disks import UNITS
 from garage_lite.privileged.protocol import RESPONSE_BYTES_MAX, Refused
 
-log = logging.getLogger("garage_lite.caretaker.board")
+log = logging.getLogger(__name__)
 
 NETWORK_MANAGER_UNIT: Final = "NetworkManager.service"
 """If NetworkManager is running, it would undo the Wi-Fi changes made here."""

@@ -26,7 +26,7 @@ from garage_lite.privileged.upgrade import PackageUpgrader
 from garage_lite.privileged.volumes import Volumes
 from garage_lite.privileged.web_ports import bind_received_socket
 
-log = logging.getLogger("garage_lite.caretaker.desk")
+log = logging.getLogger(__name__)
 
 IDLE_SECONDS: Final = 60.0
 TALK_SECONDS_MAX: Final = 5.0

@@ -19,11 +19,11 @@ from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.node import Node
+from garage_lite.services.transfer.importing.context import ImportContext
+from garage_lite.services.transfer.importing.loader import ImportLoader
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.http.server import split_address
-from garage_lite.web.transfer.importing.context import ImportContext
-from garage_lite.web.transfer.importing.loader import ImportLoader
 
 
 def admin_context(node: Node, mesh: Mesh) -> AdminContext:

@@ -20,7 +20,7 @@ from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.core.tasks import in_background
 from garage_lite.node import Node
 
-log = logging.getLogger("garage_lite.defaults")
+log = logging.getLogger(__name__)
 
 RETRY_SECONDS: Final = 2.0
 

@@ -39,7 +39,7 @@ from garage_lite.core.wire.discovery.catalogs import (
 if TYPE_CHECKING:
     from aiohttp import ClientSession
 
-log = logging.getLogger("garage_lite.discovery")
+log = logging.getLogger(__name__)
 
 ROUND_SECONDS: Final = 60.0
 CALL_SECONDS: Final = 10.0

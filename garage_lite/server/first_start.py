@@ -16,7 +16,7 @@ from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.node import Node
 
-log = logging.getLogger("garage_lite.defaults")
+log = logging.getLogger(__name__)
 
 ROOT_KEY_NAME: Final = "MINIO_ROOT_USER"
 """The name by which a later start recognizes the keys that came from the environment."""

@@ -20,6 +20,11 @@ from garage_lite.node import Node
 from garage_lite.privileged.protocol import SOCKET, WEB_PORTS, Refused
 from garage_lite.privileged.web_ports import request_bound_socket
 from garage_lite.server.admin_context import router_finder
+from garage_lite.services.certificates.feature import DIRECTORY_NAME
+from garage_lite.services.certificates.forwarding import WebPortForwarding
+from garage_lite.services.certificates.probe import CHALLENGE_PATH, HTTP_PORT, PortProbe
+from garage_lite.services.certificates.router import HostRouter, PublicHosts, host_of
+from garage_lite.services.certificates.service import HttpsService
 from garage_lite.system import environment
 from garage_lite.systemd import INHERITED_PREFIX
 from garage_lite.web.admin.service import STOP_SECONDS, HttpPort, bounded_server, open_port
@@ -29,16 +34,11 @@ from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.middleware import Service
 from garage_lite.web.http.server import HttpListener, HttpServer, listen, split_address
 from garage_lite.web.http.tls import Certificate, CertificatesByName, requested_name
-from garage_lite.web.https.feature import DIRECTORY_NAME
-from garage_lite.web.https.forwarding import WebPortForwarding
-from garage_lite.web.https.probe import CHALLENGE_PATH, HTTP_PORT, PortProbe
-from garage_lite.web.https.router import HostRouter, PublicHosts, host_of
-from garage_lite.web.https.service import HttpsService
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.service import S3Service
 from garage_lite.web.site.service import SiteContext, SiteService
 
-log = logging.getLogger("garage_lite.web.https")
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -66,7 +66,7 @@ async def start_https(
 
 
 class PublicPorts:
-    """See `Ports` in web/https/service.py."""
+    """See `Ports` in services/certificates/service.py."""
 
     def __init__(self, node: Node, consoles: ConsoleListeners, services: PublicServices) -> None:
         self._node, self._consoles, self._services = node, consoles, services

@@ -15,9 +15,6 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.backup import remote
-from garage_lite.backup.host import Host
-from garage_lite.backup.service import BackupService
 from garage_lite.config import Config
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
@@ -31,6 +28,10 @@ from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context, import_loader
 from garage_lite.server.mirrors import mirror_loader
 from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.services.backup import remote
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.service import BackupService
+from garage_lite.services.certificates.feature import HttpsFeature
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.export import export_operations
@@ -48,7 +49,6 @@ from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.http.middleware import Service, TracedService
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
-from garage_lite.web.https.feature import HttpsFeature
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
@@ -56,9 +56,9 @@ from garage_lite.web.s3.service import S3Service, serve_s3
 from garage_lite.web.site.service import SiteContext, SiteService, serve_sites
 
 if TYPE_CHECKING:
-    from garage_lite.web.https.service import HttpsService
+    from garage_lite.services.certificates.service import HttpsService
 
-log = logging.getLogger("garage_lite.doors")
+log = logging.getLogger(__name__)
 
 StatusSource = Callable[[], Mapping[str, Any]]
 _Instruments = tuple[MetricSources, SpanExporter | None]

@@ -67,7 +67,7 @@ from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
 
-log = logging.getLogger("garage_lite.server")
+log = logging.getLogger(__name__)
 
 RECEIVE_BYTES: Final = 64 * KIB
 TLS_RECEIVE_BYTES: Final = 32 * KIB

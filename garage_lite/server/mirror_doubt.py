@@ -9,17 +9,17 @@ from typing import Final
 
 from blake3 import blake3
 
-from garage_lite.backup.history import RESTORED_STATE
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.node import Node
+from garage_lite.services.backup.history import RESTORED_STATE
+from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, Settings
 from garage_lite.web.admin.handlers.cluster import quorum_nodes
 from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.transfer.mirror.record import CLOCK_MARGIN_MS, Settings
 
-log = logging.getLogger("garage_lite.mirror")
+log = logging.getLogger(__name__)
 
 REPORTS_VALID_US: Final = 2_000_000
 """How long the nodes' health reports are reused, so that not every deletion asks for them."""

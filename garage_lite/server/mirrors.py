@@ -8,11 +8,11 @@ from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
+from garage_lite.services.transfer.mirror.loader import MirrorLoader
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.transfer.mirror.loader import MirrorLoader
 
 if TYPE_CHECKING:
-    from garage_lite.web.transfer.mirror.service import Mirrors
+    from garage_lite.services.transfer.mirror.service import Mirrors
 
 
 def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
@@ -23,7 +23,7 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
 
     def create() -> Mirrors:
         from garage_lite.server.mirror_doubt import RestoredNode, SourceDoubt
-        from garage_lite.web.transfer.mirror.service import Mirrors, MirrorServices
+        from garage_lite.services.transfer.mirror.service import Mirrors, MirrorServices
 
         limits = (
             (node.background.peer_rate, mesh.uplink_bucket),

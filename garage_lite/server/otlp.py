@@ -26,7 +26,7 @@ from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.tracing import Span, Tracer
 
-log = logging.getLogger("garage_lite.tracing")
+log = logging.getLogger(__name__)
 
 QUEUE_SPANS: Final = 4096
 """About 2 MiB."""

@@ -5,8 +5,6 @@ errors into responses.
     s3/          the S3 API
     k2v/         the K2V API
     site/        static websites served from buckets
-    transfer/    import from and mirroring to other S3 servers
-    https/       a domain with automatic certificates, for S3 and websites
     admin/       the Admin API
     console/     the web console and its setup wizard
     i18n         translated messages, loaded from locales/

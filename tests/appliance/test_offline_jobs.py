@@ -11,11 +11,11 @@ import pytest
 from garage_lite.appliance.main import ApplianceOptions, garage_toml
 from garage_lite.appliance.offline_jobs import REQUEST_NAME, JobRunner
 from garage_lite.appliance.settings import SettingsFile
-from garage_lite.backup.host import Host
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags, write_secret
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import OfflineJob, SetupPlan
 
 PACK = random.Random(0).randbytes(5000) + bytes(3 << 20) + b"end" + bytes(8192)

@@ -11,14 +11,14 @@ from contextlib import ExitStack
 
 import pytest
 
+from garage_lite.services.transfer.client.endpoint import Endpoint
+from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.system import SystemClock
-from garage_lite.web.transfer.client.endpoint import Endpoint
-from garage_lite.web.transfer.client.s3 import S3Client
 from tests.process import PROGRAM, NodeProcess
+from tests.services.transfer import proxy as faults
+from tests.services.transfer.proxy import ALWAYS, FaultyProxy
+from tests.services.transfer.test_mirror import contents, until
 from tests.web.admin.test_openapi import CHECKER, of
-from tests.web.transfer import proxy as faults
-from tests.web.transfer.proxy import ALWAYS, FaultyProxy
-from tests.web.transfer.test_mirror import contents, until
 
 PART = b"p" * 5 * 1024 * 1024
 
@@ -137,4 +137,4 @@ def test_a_node_without_mirrors_does_not_load_them():
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     ours = [name.rpartition(".")[2] for name in loaded if ".transfer.mirror." in name]
     assert ours == ["loader"]
-    assert "garage_lite.web.transfer.client" not in loaded
+    assert "garage_lite.services.transfer.client" not in loaded

@@ -29,7 +29,7 @@ ELSEWHERE = {
     ),
     **dict.fromkeys(
         (f"backup {verb}" for verb in ("create", "verify", "restore", "schedule", "run", "status")),
-        "tests/backup, with two machines",
+        "tests/services/backup, with two machines",
     ),
     **dict.fromkeys(
         (" ".join(path) for path in COMMANDS if path[0] == "notification"),
@@ -37,7 +37,7 @@ ELSEWHERE = {
     ),
     **dict.fromkeys(
         (" ".join(path) for path in COMMANDS if path[0] == "domain"),
-        "tests/web/https, with a certificate authority",
+        "tests/services/certificates, with a certificate authority",
     ),
     **dict.fromkeys(
         (f"cluster-key {verb}" for verb in ("list", "rotate", "import", "give-up")),
@@ -57,7 +57,7 @@ ELSEWHERE = {
         "test_protection.py",
     ),
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
-    **dict.fromkeys(("import", "import-status"), "tests/web/transfer/importing"),
+    **dict.fromkeys(("import", "import-status"), "tests/services/transfer/importing"),
     "bucket purge-writes": "test_bucket_purge.py",
     "bucket max-retention": "test_vault_commands.py",
     "meta compact": "test_cluster_output.py",

@@ -15,10 +15,10 @@ from datetime import UTC, datetime
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.backup.machine import MANUAL
 from tests.clients.conftest import Site, boto_client, content, need
 from tests.process import PROGRAM, NodeProcess, client_environment
 from tests.release.features import REMOTE_KEY, remote_server
+from tests.services.backup.machine import MANUAL
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -17,7 +17,6 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest import mock
 
-from garage_lite.backup.service import BackupService
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.lsm.options import MetadataOptions
 from garage_lite.core.errors import GarageLiteError
@@ -38,13 +37,14 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.admin_context import admin_context
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.server.main import startup_error_message
+from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.health.events import list_problems
 from garage_lite.web.admin.health.losses import accept_losses
 from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.protocol.fields import AdminFields
-from tests.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.store.world import Bytes
+from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
 from tests.sim.harness.cluster import CAPACITY, LOG_FILE_BYTES, Cluster, SimNode
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimEntropy, run

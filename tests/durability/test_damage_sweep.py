@@ -18,7 +18,6 @@ import re
 import pytest
 
 from garage_lite.core.lsm.wal import PAGE_BYTES
-from tests.backup.world import FOLDER
 from tests.durability.damage_world import (
     DAY,
     EVERY_DELAY,
@@ -31,6 +30,7 @@ from tests.durability.damage_world import (
     readable,
     stored_on,
 )
+from tests.services.backup.world import FOLDER
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 

@@ -12,13 +12,13 @@ from playwright.sync_api import expect
 from tests.clients.conftest import need
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
-from tests.web.https.pebble import DOMAIN, Pebble, PublicNode, fetch, is_listening
+from tests.services.certificates.pebble import DOMAIN, Pebble, PublicNode, fetch, is_listening
 
 ORDER_MS = 120_000
 LOCAL_NETWORK = """
 import runpy, socket
 from garage_lite.core.disk.fs import interfaces
-from garage_lite.web.https import probe
+from garage_lite.services.certificates import probe
 
 def getaddrinfo(name, port, family=0, *more, real=socket.getaddrinfo, **options):
     if not name.endswith("."):

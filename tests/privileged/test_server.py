@@ -39,7 +39,7 @@ def test_every_verb_is_done() -> None:
 
 
 async def test_a_node_asks(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "garage_lite.caretaker")
+    caplog.set_level(logging.INFO, "garage_lite.privileged")
     caretaker = PrivilegedClient(opened.path)
     first, second = await caretaker.call("list_disks")
     assert (first["model"], first["state"], second["state"]) == ("Samsung T7", "empty", "full")

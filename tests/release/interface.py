@@ -17,6 +17,7 @@ from garage_lite.config.kubernetes import kubernetes_api
 from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.log_targets import RELEASED
 from tests.cluster.processes import ADMIN_TOKEN
 from tests.release.nodes import ROOT, TreeNode, request
 
@@ -121,7 +122,8 @@ def log_filters():
         classes = [each for each in vars(module).values() if isinstance(each, type)]
         for value in (value for owner in (module, *classes) for value in vars(owner).values()):
             if isinstance(value, logging.Logger):
-                yield value.name.removeprefix(f"{PACKAGE.name}.")
+                yield (name := value.name.removeprefix(f"{PACKAGE.name}."))
+                yield from RELEASED.get(name, "").split()
 
 
 def admin_api(node):

@@ -7,7 +7,6 @@ import threading
 
 import pytest
 
-from tests.backup.machine import command
 from tests.cluster.processes import ProcessCluster
 from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import BACKUP_FOLDER, RELEASES
@@ -15,6 +14,7 @@ from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDatase
 from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form
 from tests.release.test_rolling_upgrade import extract_release
 from tests.release.test_stored_data import check_login, single, start, three_nodes
+from tests.services.backup.machine import command
 
 __all__ = ["single", "three_nodes"]
 

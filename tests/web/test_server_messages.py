@@ -10,14 +10,14 @@ import pytest
 
 import garage_lite
 from garage_lite.core.wire.features import Feature
+from garage_lite.services.transfer.takeover.writer import PERMISSIONS
 from garage_lite.web.i18n import translate
 from garage_lite.web.server_messages import CHARACTERS_MAX, catalog, translate_message
-from garage_lite.web.transfer.takeover.writer import PERMISSIONS
 
 SOURCE = Path(garage_lite.__file__).parent
 FULLY_TRANSLATED = (
     *("core/model/access", "core/model/notifications", "core/model/object_lock"),
-    *("web/https", "web/transfer", "web/admin/mirrors", "web/admin/notifications"),
+    *("services/certificates", "services/transfer", "web/admin/mirrors", "web/admin/notifications"),
 )
 """Every error that these packages raise for a user must have a translation."""
 INTERNAL_ERRORS = ("AssertionError", "InvariantBroken", "RuntimeError", "TypeError", "ValueError")

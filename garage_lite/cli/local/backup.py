@@ -11,14 +11,6 @@ import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any, Final
 
-from garage_lite.backup.create import Created, Report, create
-from garage_lite.backup.destination import Destination
-from garage_lite.backup.format import Generation, Index
-from garage_lite.backup.host import Host, nearest_existing, parent_of
-from garage_lite.backup.remote import running_node
-from garage_lite.backup.restore import restore
-from garage_lite.backup.source import Source, stopped_node
-from garage_lite.backup.verify import verify
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
@@ -29,6 +21,14 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.plurals import format_count
+from garage_lite.services.backup.create import Created, Report, create
+from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.format import Generation, Index
+from garage_lite.services.backup.host import Host, nearest_existing, parent_of
+from garage_lite.services.backup.remote import running_node
+from garage_lite.services.backup.restore import restore
+from garage_lite.services.backup.source import Source, stopped_node
+from garage_lite.services.backup.verify import verify
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME

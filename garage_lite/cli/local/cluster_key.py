@@ -6,8 +6,6 @@ import asyncio
 import os
 from typing import Any
 
-from garage_lite.backup.folder import Folder
-from garage_lite.backup.settings import saved_files
 from garage_lite.cli.local.recovery import read_phrase
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
@@ -18,6 +16,8 @@ from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.text.normalize import decode_or_guess
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
+from garage_lite.services.backup.folder import Folder
+from garage_lite.services.backup.settings import saved_files
 
 
 async def list_keys(context: Context, api: Api) -> int:

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from garage_lite import __version__
-from garage_lite.backup.host import Host
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
@@ -35,6 +34,7 @@ from garage_lite.server.doctor import (
     OfflineNode,
     examine_node,
 )
+from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
 
 EXIT_OK: Final = 0

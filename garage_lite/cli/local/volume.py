@@ -23,7 +23,7 @@ from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
 from garage_lite.system import SystemEntropy
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 
-log = logging.getLogger("garage_lite.server")
+log = logging.getLogger(__name__)
 
 _USER: Final = "MINIO_ROOT_USER"
 _PASSWORD: Final = "MINIO_ROOT_PASSWORD"

@@ -14,6 +14,8 @@ blocks         the `block` commands
 domain         the `domain` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
-versions/      `bucket versioning` and `bucket empty`
-transfer/      commands that copy buckets from and to other S3 servers
+versions       `bucket versioning` and `bucket empty`
+imports        `import` and `import-status`
+mirror         the `mirror` commands
+losses         the `loss` commands
 """

@@ -39,7 +39,7 @@ from garage_lite.core.workers.runtime.runner import (
     WorkerState,
 )
 
-log = logging.getLogger("garage_lite.core.workers.steady_clock")
+log = logging.getLogger(__name__)
 
 CLOCK_JUMP_US: Final = 3_600_000_000
 """Threshold for a clock jump. It exceeds the effects of daylight saving time, of skewed peers

@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.text.normalize import trim
+from garage_lite.services.transfer.importing.loader import ImportLoader
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.transfer.importing.loader import ImportLoader
 
 if TYPE_CHECKING:
-    from garage_lite.web.transfer.importing.record import ImportRecord, SourceAccess
-    from garage_lite.web.transfer.importing.service import Imports
+    from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
+    from garage_lite.services.transfer.importing.service import Imports
 
 
 async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any:
@@ -25,7 +25,7 @@ async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any
 
 
 async def start_import(context: AdminContext, fields: AdminFields) -> Any:
-    from garage_lite.web.transfer.importing.record import ImportOptions
+    from garage_lite.services.transfer.importing.record import ImportOptions
 
     access, buckets = _access(fields), fields.texts("buckets")
     options = ImportOptions(*map(fields.flag, ("versions", "overwrite", "ignoreEtags", "recheck")))
@@ -61,7 +61,7 @@ def _loader(context: AdminContext) -> ImportLoader:
 
 
 def _access(fields: AdminFields) -> SourceAccess:
-    from garage_lite.web.transfer.importing.record import SourceAccess
+    from garage_lite.services.transfer.importing.record import SourceAccess
 
     required = (fields.text(name) for name in ("url", "accessKeyId", "secretAccessKey"))
     optional = (

@@ -51,7 +51,7 @@ from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.i18n import request_language
 
-log = logging.getLogger("garage_lite.web.admin.endpoint")
+log = logging.getLogger(__name__)
 
 TRUSTED: Final = web.RequestKey("trusted", bool)
 """Set on a request that needs no token because the console has already authenticated it."""

@@ -21,14 +21,14 @@ from aiohttp import web
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import gateway
+from garage_lite.services.certificates.feature import DIRECTORY_NAME
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
 from garage_lite.web.console.auth.local_network import is_home_client, is_internet_client
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.http.tls import Certificate
-from garage_lite.web.https.feature import DIRECTORY_NAME
 
-log = logging.getLogger("garage_lite.web.console.entrance")
+log = logging.getLogger(__name__)
 
 
 _NOT_PUBLIC: Final = (

@@ -18,7 +18,7 @@ from aiohttp import http_parser, web
 
 from garage_lite.core.errors import StartupError
 
-log: Final = logging.getLogger("garage_lite.web.connections")
+log: Final = logging.getLogger(__name__)
 
 HANDLER_ATTRIBUTES: Final = (
     "_buffer_paused",

@@ -22,7 +22,7 @@ from aiohttp import StreamReader, web
 from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
 from garage_lite.web.http.tls import HANDSHAKE_SECONDS, ServerCertificates
 
-log: Final = logging.getLogger("garage_lite.web.connections")
+log: Final = logging.getLogger(__name__)
 
 HEAD_BYTES_MAX: Final = 2 * HEADER_BYTES_MAX
 """Maximum size of the request line and headers, or of the trailers of a body."""

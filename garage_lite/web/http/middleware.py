@@ -23,7 +23,7 @@ from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import HttpExchange, SentResponse
 from garage_lite.web.http.response import HttpResponse, send, send_rest
 
-log: Final = logging.getLogger("garage_lite.web.middleware")
+log: Final = logging.getLogger(__name__)
 
 SERVER: Final = "garage-lite"
 UNKNOWN: Final = "Unknown"

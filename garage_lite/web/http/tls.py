@@ -15,7 +15,7 @@ from typing import Final
 
 from garage_lite.core.errors import ConfigError
 
-log: Final = logging.getLogger("garage_lite.web.tls")
+log: Final = logging.getLogger(__name__)
 
 RELOAD_CHECK_SECONDS: Final = 10.0
 """Interval between checks of the files."""

@@ -38,11 +38,13 @@ from garage_lite.web.s3.handlers import (
     buckets,
     copy,
     cors,
+    encryption,
     get,
     lifecycle,
     listing,
     multipart,
     notification,
+    object_lock,
     post,
     put,
     tagging,
@@ -52,8 +54,6 @@ from garage_lite.web.s3.handlers import (
 from garage_lite.web.s3.handlers.access import acl
 from garage_lite.web.s3.handlers.access import settings as access
 from garage_lite.web.s3.handlers.access.objects import check_object
-from garage_lite.web.s3.handlers.encryption import bucket_default
-from garage_lite.web.s3.handlers.object_lock import operations as object_lock
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
@@ -76,7 +76,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "CreateMultipartUpload": multipart.create_multipart_upload,
     "DeleteBucket": buckets.delete_bucket,
     "DeleteBucketCors": cors.delete_bucket_cors,
-    "DeleteBucketEncryption": bucket_default.delete_bucket_encryption,
+    "DeleteBucketEncryption": encryption.delete_bucket_encryption,
     "DeleteBucketLifecycle": lifecycle.delete_bucket_lifecycle,
     "DeleteBucketOwnershipControls": access.delete_ownership_controls,
     "DeleteBucketPolicy": access.delete_bucket_policy,
@@ -88,7 +88,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "DeletePublicAccessBlock": access.delete_public_access_block,
     "GetBucketAcl": acl.get_bucket_acl,
     "GetBucketCors": cors.get_bucket_cors,
-    "GetBucketEncryption": bucket_default.get_bucket_encryption,
+    "GetBucketEncryption": encryption.get_bucket_encryption,
     "GetBucketLifecycleConfiguration": lifecycle.get_bucket_lifecycle,
     "GetBucketLocation": buckets.get_bucket_location,
     "GetBucketNotificationConfiguration": notification.get_configuration,
@@ -117,7 +117,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PostObject": post.post_object,
     "PutBucketAcl": acl.put_bucket_acl,
     "PutBucketCors": cors.put_bucket_cors,
-    "PutBucketEncryption": bucket_default.put_bucket_encryption,
+    "PutBucketEncryption": encryption.put_bucket_encryption,
     "PutBucketLifecycleConfiguration": lifecycle.put_bucket_lifecycle,
     "PutBucketNotificationConfiguration": notification.put_configuration,
     "PutBucketOwnershipControls": access.put_ownership_controls,

@@ -169,15 +169,19 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
     without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
-    without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
+    without_door |= {
+        "GetBackupStatus",
+        "SetBackupSchedule",
+        "StartBackup",
+    }  # see tests/services/backup
     without_door |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
     without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
     # see tests/cli/test_mirror.py
     without_door |= {"ListMirrors", "CreateMirror", "UpdateMirror", "StartMirror", "DeleteMirror"}
-    # see tests/web/https
+    # see tests/services/certificates
     without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
     without_door |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}
-    # see tests/web/transfer/importing
+    # see tests/services/transfer/importing
     without_door |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
     without_door |= {"CancelImport"}
     # see test_bucket_restore.py

@@ -48,8 +48,7 @@ from garage_lite.core.tasks import TaskSet, gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK
 
-log = logging.getLogger("garage_lite.core.cluster.block_fetching")
-cost_log = logging.getLogger("garage_lite.core.cluster.block_costs")
+log = logging.getLogger(__name__)
 
 _FetchedBlock = tuple[StoredBlock, bytes]
 """A block in stored form, and its verified content."""
@@ -362,7 +361,7 @@ class BlockCosts:
                 node, SIZES, some, timeout=SIZES_SECONDS, priority=BACKGROUND
             )
         except NodeError as error:  # Older releases do not have this endpoint.
-            cost_log.debug("node %s tells no sizes of blocks: %s", node.hex()[:16], error.message)
+            log.debug("node %s tells no sizes of blocks: %s", node.hex()[:16], error.message)
             return
         if isinstance(reply.payload, list):
             for block, size in zip(some, reply.payload, strict=False):

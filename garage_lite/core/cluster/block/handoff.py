@@ -29,7 +29,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BACKGROUND, NORMAL
 
-log = logging.getLogger("garage_lite.core.cluster.block_offload")
+log = logging.getLogger(__name__)
 
 NEED_SECONDS: Final = 30.0
 SURVEY_SECONDS: Final = 5.0

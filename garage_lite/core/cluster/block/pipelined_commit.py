@@ -42,7 +42,7 @@ from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Change
 from garage_lite.core.table.specs import is_placed_with_blocks
 
-log = logging.getLogger("garage_lite.core.cluster.offers")
+log = logging.getLogger(__name__)
 
 OFFER: Final = "rows/write/offer"
 ROUND_TRIP_SECONDS_MIN: Final = 0.01

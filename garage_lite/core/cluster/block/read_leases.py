@@ -34,7 +34,7 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.tasks import TaskSet
 
-log = logging.getLogger("garage_lite.core.cluster.read_leases")
+log = logging.getLogger(__name__)
 
 HOLD: Final = "lease/read"
 RELEASE: Final = "lease/release"

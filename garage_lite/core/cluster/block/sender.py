@@ -53,7 +53,7 @@ from garage_lite.core.tasks import TaskSet, cancel_and_wait
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL
 
-log = logging.getLogger("garage_lite.core.cluster.block_sending")
+log = logging.getLogger(__name__)
 
 QUORUM_SECONDS: Final = 300.0
 """Maximum time for a block to reach a quorum. On a slow link, this includes waiting behind other

@@ -70,7 +70,7 @@ from garage_lite.core.net.rpc.session import IncomingStream, RpcReply, RpcReques
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Change, Update
 
-log = logging.getLogger("garage_lite.core.cluster.block_service")
+log = logging.getLogger(__name__)
 
 PUT: Final = "block/put"
 REFER: Final = "block/refer"

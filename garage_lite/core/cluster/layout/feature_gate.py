@@ -39,7 +39,7 @@ from garage_lite.core.wire.features import (
 )
 from garage_lite.core.wire.peer_book import PEERS_MAX
 
-log = logging.getLogger("garage_lite.core.cluster.features")
+log = logging.getLogger(__name__)
 
 STATE_NAME: Final = "feature levels"
 TRIAL_FACT: Final = "update_trial"

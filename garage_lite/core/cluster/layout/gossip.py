@@ -26,7 +26,7 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.layout_exchange")
+log = logging.getLogger(__name__)
 
 ENDPOINT: Final = "layout/exchange"
 ROUND_SECONDS: Final = 10.0

@@ -31,7 +31,7 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
 
-log = logging.getLogger("garage_lite.core.cluster.cluster_layout")
+log = logging.getLogger(__name__)
 
 ROW: Final = local_row(Table.NODE, b"cluster layout")
 SINGLE_NODE_ZONE: Final = "dc1"

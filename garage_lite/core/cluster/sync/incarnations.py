@@ -30,7 +30,7 @@ from garage_lite.core.sync.recovery import Incarnation
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.peer_stores")
+log = logging.getLogger(__name__)
 
 HELLO: Final = "sync/hello"
 CALL_SECONDS: Final = 5.0

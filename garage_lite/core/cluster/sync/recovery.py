@@ -30,7 +30,7 @@ from garage_lite.core.sync.recovery import RecoveryProgress, recovered
 from garage_lite.core.table.schema import is_local
 from garage_lite.core.table.specs import SPECS, TableGroup
 
-log = logging.getLogger("garage_lite.core.cluster.recovering")
+log = logging.getLogger(__name__)
 
 UNCONFIRMED_SECONDS: Final = 10.0
 """How long after a start the node waits for a peer's report before it serves reads without one.

@@ -56,7 +56,7 @@ from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
 from garage_lite.core.tasks import TaskSet
 
-log = logging.getLogger("garage_lite.core.cluster.registers")
+log = logging.getLogger(__name__)
 
 DECIDE_SECONDS: Final = 20.0
 """Deadline for an operation that keeps being preempted or finds no quorum."""

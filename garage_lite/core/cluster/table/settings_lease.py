@@ -73,7 +73,7 @@ from garage_lite.core.table.schema import Change, Update, is_catalog
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.settings_lease")
+log = logging.getLogger(__name__)
 
 RENEW: Final = "settings/lease"
 APPLIED: Final = "settings/applied"

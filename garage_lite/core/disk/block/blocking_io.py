@@ -39,7 +39,7 @@ from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, Storag
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer, Files, OpenMode
 
-log = logging.getLogger("garage_lite.core.disk.block_shelf")
+log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 CACHED_FILES_MAX: Final = 32

@@ -53,7 +53,7 @@ from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.ports import Buffer, Entropy, Files
 
-log = logging.getLogger("garage_lite.core.disk.block_files")
+log = logging.getLogger(__name__)
 
 SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
 

@@ -14,7 +14,7 @@ from garage_lite.core.errors import DiskFull, NodeError, StorageFailed
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.tracing import current, step
 
-log = logging.getLogger("garage_lite.core.disk.block_files")
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 

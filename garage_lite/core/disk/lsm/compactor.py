@@ -62,7 +62,7 @@ from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import merge, reblock, without_deletions, without_ranges
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata_background")
+_log: Final = logging.getLogger(__name__)
 
 DELAY_SECONDS_MIN: Final = 1.0
 DELAY_SECONDS_MAX: Final = 3600.0

@@ -26,7 +26,7 @@ from garage_lite.core.lsm.manifest import LsmManifest, Range, SSTableEntry
 from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.ports import Files
 
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata_tiers")
+_log: Final = logging.getLogger(__name__)
 
 Entries = tuple[SSTableEntry, ...]
 

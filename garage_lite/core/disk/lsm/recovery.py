@@ -49,7 +49,7 @@ from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.ports import Files, OpenMode
 
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+_log: Final = logging.getLogger(__name__)
 
 MANIFEST: Final = "manifest"
 MANIFEST_COPY: Final = "manifest.copy"

@@ -19,7 +19,7 @@ from garage_lite.core.disk.lsm.parity import FREE_BYTES_MIN
 from garage_lite.core.disk.lsm.sstable_files import SSTableFile
 from garage_lite.core.errors import DamagedRow
 
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+_log: Final = logging.getLogger(__name__)
 
 RETRY_SECONDS: Final = 600.0
 """Delay before another attempt to write what a full or read-only disk has refused."""

@@ -54,7 +54,7 @@ from garage_lite.core.lsm.sstable import (
 )
 from garage_lite.core.ports import File, Files, OpenMode
 
-_log: Final = logging.getLogger("garage_lite.core.disk.segment_files")
+_log: Final = logging.getLogger(__name__)
 
 SSTABLE_PREFIX: Final = "segment-"
 ABSENT: Final[Any] = object()

@@ -54,8 +54,7 @@ from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
 
-_queue_log: Final = logging.getLogger("garage_lite.core.disk.waiting")
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+_log: Final = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
@@ -74,7 +73,7 @@ class PendingRecord:
             try:
                 self.then()
             except Exception:  # one failing callback must not affect the others
-                _queue_log.exception("a metadata change listener failed")
+                _log.exception("a metadata change listener failed")
         if not self.future.done():
             self.future.set_result(None)
 

@@ -29,7 +29,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.lsm.wal import HEADER_BYTES, PAGE_BYTES, header, padding
 from garage_lite.core.ports import Buffer, File, Files, OpenMode
 
-_log: Final = logging.getLogger("garage_lite.core.disk.metadata")
+_log: Final = logging.getLogger(__name__)
 
 LOG_PREFIX: Final = "log-"
 SPARE_PREFIX: Final = "spare-"

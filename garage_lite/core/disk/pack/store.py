@@ -42,7 +42,7 @@ from garage_lite.core.ports import Entropy, Files
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.plurals import format_count
 
-log = logging.getLogger("garage_lite.core.disk.block_files")
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 

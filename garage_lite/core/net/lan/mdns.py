@@ -20,7 +20,7 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.discovery.dns import BadMessage, DnsMessage, decode, encode
 from garage_lite.core.wire.discovery.mdns import Announcer, Neighbour, Neighbours, ServiceInfo
 
-log = logging.getLogger("garage_lite.core.cluster.multicast")
+log = logging.getLogger(__name__)
 
 GROUP: Final = "224.0.0.251"
 PORT: Final = 5353

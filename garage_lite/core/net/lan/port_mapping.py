@@ -30,7 +30,7 @@ from garage_lite.core.wire.discovery.port_mapping import (
     read_pmp_epoch,
 )
 
-log = logging.getLogger("garage_lite.core.cluster.router")
+log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 MAPPED_SECONDS: Final = 7200

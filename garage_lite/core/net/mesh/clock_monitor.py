@@ -22,7 +22,7 @@ from garage_lite.core.wire.clock_skew import (
     nearest_median,
 )
 
-log = logging.getLogger("garage_lite.core.cluster.clocks")
+log = logging.getLogger(__name__)
 
 CHECK_SECONDS: Final = 2.0
 FACT: Final = "clock"

@@ -28,7 +28,7 @@ from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import read_members
 from garage_lite.core.wire.peer_book import FORGET_MS, PeerBook
 
-log = logging.getLogger("garage_lite.core.cluster.gossip")
+log = logging.getLogger(__name__)
 
 GOSSIP: Final = "mesh/gossip"
 ALL: Final = "all"

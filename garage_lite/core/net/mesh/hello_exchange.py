@@ -39,7 +39,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import AddressSource, LinkId, PeerBook
 from garage_lite.core.wire.send_queue import URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.mesh")
+log = logging.getLogger(__name__)
 
 HELLO_SECONDS: Final = 10.0
 ACCEPTED_SECONDS: Final = PROBE_SECONDS + 3.0

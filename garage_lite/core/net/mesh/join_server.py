@@ -18,7 +18,7 @@ from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.peer_book import PeerBook
 
-log = logging.getLogger("garage_lite.core.cluster.reception")
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)

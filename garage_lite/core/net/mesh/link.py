@@ -21,7 +21,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import LinkId
 from garage_lite.core.wire.send_queue import URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.mesh_link")
+log = logging.getLogger(__name__)
 
 PING: Final = "mesh/ping"
 """nil -> [the responding node's wall clock in microseconds, its facts]"""

@@ -24,7 +24,7 @@ from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.hello import Facts
 from garage_lite.core.wire.peer_book import PEERS_MAX, PeerBook, preferred_link
 
-log = logging.getLogger("garage_lite.core.cluster.link_table")
+log = logging.getLogger(__name__)
 
 SPARE_SECONDS: Final = 5.0
 """Delay before a second link to the same node is closed, and the interval between checks that it is

@@ -53,7 +53,7 @@ from garage_lite.core.wire.pairing.invitation import Invitation
 from garage_lite.core.wire.peer_book import AddressSource, PeerBook
 from garage_lite.core.wire.send_queue import NORMAL, URGENT
 
-log = logging.getLogger("garage_lite.core.cluster.mesh")
+log = logging.getLogger(__name__)
 
 
 class Mesh:

@@ -15,7 +15,7 @@ from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Clock
 from garage_lite.core.wire.mux import PeerFailed
 
-log = logging.getLogger("garage_lite.core.cluster.complaints")
+log = logging.getLogger(__name__)
 
 EVERY_MS: Final = 3_600_000
 KEYS_MAX: Final = 256

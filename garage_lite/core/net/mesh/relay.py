@@ -35,9 +35,8 @@ from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BULK
 
-transport_log = logging.getLogger("garage_lite.core.cluster.relay_transport")
 """Logs nothing. It exists because released log filters may name it."""
-log = logging.getLogger("garage_lite.core.cluster.relay")
+log = logging.getLogger(__name__)
 
 PIECE_BYTES_MAX: Final = 64 * KIB
 HIGH_WATER_BYTES: Final = 128 * KIB

@@ -21,7 +21,7 @@ from garage_lite.core.wire.address import Address, TcpAddress, UnixAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import SEED_BYTES, Handshake, HandshakeFailed
 
-log = logging.getLogger("garage_lite.core.cluster.listener")
+log = logging.getLogger(__name__)
 
 HANDSHAKES_MAX: Final = 64
 """Maximum number of unauthenticated connections. Each costs a few KiB."""

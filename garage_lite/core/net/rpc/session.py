@@ -55,7 +55,7 @@ from garage_lite.core.wire.mux import (
 )
 from garage_lite.core.wire.send_queue import NORMAL, SendQueue
 
-log = logging.getLogger("garage_lite.core.cluster.rpc")
+log = logging.getLogger(__name__)
 
 
 def extend_deadline(deadline: asyncio.Timeout, seconds: float) -> None:

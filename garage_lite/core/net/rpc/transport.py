@@ -38,7 +38,7 @@ from garage_lite.core.wire.handshake import (
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.core.wire.send_queue import TURN_BYTES
 
-log = logging.getLogger("garage_lite.core.cluster.transport")
+log = logging.getLogger(__name__)
 
 HANDSHAKE_SECONDS: Final = 5.0
 CONNECT_SECONDS: Final = 10.0

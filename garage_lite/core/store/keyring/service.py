@@ -53,7 +53,7 @@ from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.features import Feature
 
-log = logging.getLogger("garage_lite.core.store.keyring")
+log = logging.getLogger(__name__)
 
 ENDPOINT: Final = "keyring/exchange"
 ROUND_SECONDS: Final = 60.0

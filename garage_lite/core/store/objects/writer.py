@@ -82,7 +82,7 @@ from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
 
-log = logging.getLogger("garage_lite.core.store.writing")
+log = logging.getLogger(__name__)
 
 _RENEW_MS: Final = PENDING_LEASE_MS // 2
 _BATCH_WAIT_S: Final = 0.1

@@ -34,7 +34,7 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.block_moves")
+log = logging.getLogger(__name__)
 
 QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record."""

@@ -26,7 +26,7 @@ from garage_lite.core.workers.runtime.runner import (
 )
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
 
-log = logging.getLogger("garage_lite.core.workers.rebalance")
+log = logging.getLogger(__name__)
 
 QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record. Each needs two rows of about 100 bytes."""

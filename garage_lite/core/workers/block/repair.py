@@ -22,7 +22,7 @@ from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.repair import yield_to_loop
 from garage_lite.core.workers.runtime.runner import BUSY, DONE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.repair_blocks")
+log = logging.getLogger(__name__)
 
 BATCH_BLOCKS: Final = 256
 """Number of blocks counted in one step, at about 50 microseconds each."""

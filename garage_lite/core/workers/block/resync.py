@@ -49,7 +49,7 @@ from garage_lite.core.workers.runtime.variables import (
     LiveVariables,
 )
 
-log = logging.getLogger("garage_lite.core.workers.resync")
+log = logging.getLogger(__name__)
 
 Fetch = Callable[[BlockHash], Awaitable[StoredBlock]]
 """Function that fetches a verified block from a peer. It raises BlockMissing if no peer has it."""

@@ -47,7 +47,7 @@ from garage_lite.core.workers.runtime.runner import (
 )
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
 
-log = logging.getLogger("garage_lite.core.workers.scrub")
+log = logging.getLogger(__name__)
 
 POLL_SECONDS: Final = 60.0
 SOUGHT_AT_ONCE: Final = 64

@@ -29,7 +29,7 @@ from garage_lite.core.workers.runtime.runner import (
     WorkerState,
 )
 
-log = logging.getLogger("garage_lite.core.workers.repair")
+log = logging.getLogger(__name__)
 
 RECHECK_AFTER_US: Final = 600_000_000
 """Ten minutes. Every phase of a write has a deadline of seconds, so by then all its rows have

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, Protocol
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
 
-log = logging.getLogger("garage_lite.core.workers.runner")
+log = logging.getLogger(__name__)
 
 BACKOFF_BASE: Final = 1.5
 BACKOFF_POWER_MAX: Final = 10

@@ -27,7 +27,7 @@ from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.pending")
+log = logging.getLogger(__name__)
 
 CHECK_SECONDS: Final = 3600.0
 

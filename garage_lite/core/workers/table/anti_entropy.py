@@ -43,7 +43,7 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.sync")
+log = logging.getLogger(__name__)
 
 
 def any_rows(store: MetadataStore, shard: Shard) -> bool:

@@ -46,7 +46,7 @@ from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.cascade")
+log = logging.getLogger(__name__)
 
 CONFIRMED: Final = b"\x01"
 """Value of a cascade row that was created by a cascade whose cause was already on a quorum. Any

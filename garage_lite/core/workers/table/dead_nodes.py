@@ -36,7 +36,7 @@ from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.wire.send_queue import URGENT
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.dead_nodes")
+log = logging.getLogger(__name__)
 
 LINKS: Final = "layout/links"
 CALL_SECONDS: Final = 3.0

@@ -43,7 +43,7 @@ from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS, UNQUEUED
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
-log = logging.getLogger("garage_lite.core.workers.tombstones")
+log = logging.getLogger(__name__)
 
 BATCH: Final = 96
 """Rows dropped per WAL record. Their derived changes are computed without yielding to the event

@@ -14,7 +14,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.health.events import HealthEvent, read_events, trim_log
 from garage_lite.core.store.settings import SharedSettings
 
-log = logging.getLogger("garage_lite.web.watch.event_log")
+log = logging.getLogger(__name__)
 
 PREFIX: Final = "events:"
 

@@ -22,7 +22,7 @@ from garage_lite.web.admin.health.probes import ALERTS, observe
 from garage_lite.web.admin.health.webhook import MessageRejected, NotSent, PartlySent
 from garage_lite.web.admin.protocol.context import AdminContext
 
-log = logging.getLogger("garage_lite.web.watch.watcher")
+log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_SECONDS: Final = 30.0
 

@@ -8,14 +8,14 @@ from urllib.parse import unquote
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.text.normalize import trim
+from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
+from garage_lite.services.transfer.engine.report import Finding
+from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+from garage_lite.services.transfer.mirror.record import Run, Settings
+from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.transfer.client.endpoint import Endpoint, split_url
-from garage_lite.web.transfer.engine.report import Finding
-from garage_lite.web.transfer.mirror.bandwidth import normal_bandwidth
-from garage_lite.web.transfer.mirror.record import Run, Settings
-from garage_lite.web.transfer.mirror.service import Mirror, Mirrors
 
 
 def _given(values: dict[str, Any]) -> dict[str, Any]:

@@ -26,10 +26,10 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.workers.bucket_jobs import BucketJobs
 from garage_lite.core.workers.registry import Workers
+from garage_lite.services.certificates.feature import HttpsFeature
+from garage_lite.services.transfer.importing.loader import ImportLoader
+from garage_lite.services.transfer.mirror.loader import MirrorLoader
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
-from garage_lite.web.https.feature import HttpsFeature
-from garage_lite.web.transfer.importing.loader import ImportLoader
-from garage_lite.web.transfer.mirror.loader import MirrorLoader
 
 
 class DiskSpace(NamedTuple):
@@ -66,7 +66,7 @@ class NodeFacts:
 
 
 class Backups(Protocol):
-    """The node's backups, as `backup/service.py` documents them."""
+    """The node's backups, as `services/backup/service.py` documents them."""
 
     record: BackupRecord
     progress: Progress | None

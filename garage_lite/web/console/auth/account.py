@@ -25,7 +25,7 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.web.console.auth.sessions import TOKEN_BYTES, LoginSession, Sessions
 from garage_lite.web.console.auth.setup_code import new_code, normalize_code
 
-log = logging.getLogger("garage_lite.web.console.account")
+log = logging.getLogger(__name__)
 
 ACCOUNT_NAME: Final = "console.json"
 CODE_NAME: Final = "setup-code"

@@ -21,7 +21,7 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, 
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Clock, Files
 
-log = logging.getLogger("garage_lite.web.console.audit")
+log = logging.getLogger(__name__)
 
 NAME: Final = "audit.json"
 LINES_MAX: Final = 500

@@ -15,7 +15,7 @@ from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.page import checkbox, field
 from garage_lite.web.i18n import size_text
 
-log = logging.getLogger("garage_lite.web.console.setup.disks")
+log = logging.getLogger(__name__)
 
 CHOICE: Final = "disk:"
 """Prefix of the form value that selects a whole disk."""

@@ -14,6 +14,6 @@ lifecycle     lifecycle configuration and the expiration header
 notification  rules for event notifications
 access/       bucket policies, public access blocks and ACLs
 website       website configuration
-object_lock/  Object Lock: configuration, retention and legal holds
+object_lock   Object Lock: configuration, retention and legal holds
 unconfigured  GET operations for unsupported settings
 """

@@ -54,7 +54,7 @@ def _addresses_json(context: AdminContext) -> dict[str, Any]:
 def parse_endpoint(text: str) -> str:
     """Return a URL as browsers write its origin, since links are signed for exactly that host.
     Without a scheme, it is https. Raises AdminError, or BadRequest for the host."""
-    from garage_lite.web.https.settings import ascii_name
+    from garage_lite.services.certificates.settings import ascii_name
 
     wrong = bad_request(f"{text[:100]!r} is not an address such as https://s3.example.org")
     try:

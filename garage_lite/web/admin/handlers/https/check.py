@@ -14,14 +14,19 @@ from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.i18n import translate
 
 if TYPE_CHECKING:
-    from garage_lite.web.https.diagnosis import Finding, Observations
+    from garage_lite.services.certificates.diagnosis import Finding, Observations
 
 
 async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
     """Check a domain. No setting changes."""
-    from garage_lite.web.https.check import observe
-    from garage_lite.web.https.diagnosis import FORWARDING_HELPS, diagnose, records, verdict
-    from garage_lite.web.https.settings import DNS_01, HTTP_01, parse_domain
+    from garage_lite.services.certificates.check import observe
+    from garage_lite.services.certificates.diagnosis import (
+        FORWARDING_HELPS,
+        diagnose,
+        records,
+        verdict,
+    )
+    from garage_lite.services.certificates.settings import DNS_01, HTTP_01, parse_domain
 
     text, challenge = fields.text("domain"), fields.optional_text("challenge") or HTTP_01
     fields.end()

@@ -11,8 +11,8 @@ from garage_lite.web.admin.protocol.errors import AdminError, Malformed
 from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
 
 if TYPE_CHECKING:
-    from garage_lite.web.https.service import HttpsService
-    from garage_lite.web.https.settings import HttpsSettings
+    from garage_lite.services.certificates.service import HttpsService
+    from garage_lite.services.certificates.settings import HttpsSettings
 
 _TEXTS: Final = {
     "domain": "domain",
@@ -89,7 +89,7 @@ async def renew(context: AdminContext, fields: AdminFields) -> Any:
 
 
 async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any]:
-    from garage_lite.web.https.providers import PROVIDERS
+    from garage_lite.services.certificates.providers import PROVIDERS
 
     has_lego = await service.has_lego()
     settings, now_ms = service.settings, context.now_ms()

@@ -1,0 +1,6 @@
+"""The work that a node does for its owner besides answering requests.
+
+backup/        backup and restore of a single node
+certificates/  a domain with automatic certificates, for S3 and websites
+transfer/      import from and mirroring to other S3 servers
+"""

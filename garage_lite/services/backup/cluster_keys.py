@@ -1,0 +1,59 @@
+"""The cluster keys in a backup. They are stored in its index, as a key file among the settings.
+
+A backup that lacks a key in use is incomplete, so it never replaces the last complete one, which
+may hold the only copy of that key. Every function blocks.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from garage_lite.config import Config
+from garage_lite.config.key_path import CLUSTER_KEYS_NAME
+from garage_lite.core.disk.lsm.doctor import ExaminedStore
+from garage_lite.core.errors import DamagedRow
+from garage_lite.core.store.keyring.key_file import (
+    decode_key_file,
+    encode_key_file,
+    load_cluster_keys,
+    read_key_file,
+)
+from garage_lite.core.store.keyring.records import stored_records
+from garage_lite.services.backup.format import BackupFailed
+from garage_lite.services.backup.host import Host
+
+
+class CollectedKeys(NamedTuple):
+    ids: frozenset[str]
+    problems: list[str]
+
+
+def collect_keys(
+    host: Host, config: Config, rows: ExaminedStore, settings: Mapping[str, Any]
+) -> CollectedKeys:
+    """Add the node's cluster keys to the files in `settings`, and report those that it lacks."""
+    keys = load_cluster_keys(host.files, config.cluster_key_paths).keys
+    try:
+        records = stored_records(rows)
+    except DamagedRow:  # It is reported as damage of the metadata.
+        records = []
+    if keys.ids():
+        settings["files"][CLUSTER_KEYS_NAME] = base64.b64encode(encode_key_file(keys)).decode()
+    path = config.cluster_key_paths[0]
+    problems = [
+        f"Cluster key {record.id} can't be read from {path}, and encrypted objects need it"
+        for record in records
+        if record.used and record.id not in keys
+    ]
+    return CollectedKeys(keys.ids(), problems)
+
+
+def restored_key_file(host: Host, path: str, saved: bytes) -> bytes:
+    """Return a key file with the saved keys and those already in `path`. Raises BackupFailed."""
+    keys, problem = read_key_file(host.files, path)
+    if problem:
+        raise BackupFailed(f"{problem} Move it away and keep it. Nothing was changed.")
+    keys.add(decode_key_file(saved, path).keys.secrets())
+    return encode_key_file(keys)

@@ -1,0 +1,167 @@
+"""What backup and restore need from the operating system beyond `Files`: locks, mount points and
+file ownership. All calls block."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import pwd
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from typing import Any, Protocol, TypeVar
+
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import locked, try_lock
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.services.backup.format import BackupFailed
+from garage_lite.system import SystemClock, SystemEntropy
+
+T = TypeVar("T")
+User = tuple[int, int]
+"""A user id and a group id."""
+
+
+class Host:
+    """This machine. Tests replace it with one that has a simulated disk."""
+
+    def __init__(self) -> None:
+        self.files: Files = LocalFiles()
+        self.clock: Clock = SystemClock()
+        self.entropy: Entropy = SystemEntropy()
+
+    @contextlib.contextmanager
+    def lock_folder(self, path: str, *, to_write: bool) -> Iterator[None]:
+        """Lock a backup folder for one writer or for many readers. Raises BackupFailed, OSError.
+
+        The lock is on the directory itself, so it also works on a read-only disk.
+        """
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            if not try_lock(descriptor, shared=not to_write):
+                raise BackupFailed(
+                    f"{path} is in use by another backup, verification or restore."
+                    " Try again when that has finished."
+                )
+            yield
+        finally:
+            os.close(descriptor)
+
+    def lock_node(self, directory: str) -> AbstractContextManager[None]:
+        """Take the lock that a running node holds. Raises DataDirError."""
+        return locked(directory, to_write=False)
+
+    def temporary_directory(self) -> str:
+        """Return a place for large temporary files. /tmp is often in memory."""
+        return os.environ.get("TMPDIR") or "/var/tmp"
+
+    def resolve(self, path: str) -> str:
+        """Return the absolute path without symbolic links."""
+        return os.path.realpath(path)
+
+    def mount_point(self, path: str) -> str:
+        """Return the mount point of the file system that holds `path`, or would hold it."""
+        path = self.resolve(nearest_existing(self.files, path))
+        while path != "/" and self.files.device(parent_of(path)) == self.files.device(path):
+            path = parent_of(path)
+        return path
+
+    def may_write(self, directory: str) -> bool:
+        return os.access(directory, os.W_OK | os.X_OK)
+
+    def user_for(self, name: str | None, paths: Sequence[str]) -> User | None:
+        """Return the user who is to own restored files, or None to leave them as they are.
+
+        That is `name`. Without it, root restores for the owner of the first of `paths` (or of its
+        nearest existing ancestor) that root does not own. Raises BackupFailed.
+        """
+        if name is not None:
+            try:
+                entry = pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
+            except (KeyError, OverflowError, ValueError):
+                raise BackupFailed(f"There is no user {name!r} on this machine.") from None
+            if os.geteuid() not in (0, entry.pw_uid):
+                raise BackupFailed("Only root can restore for another user.")
+            return None if os.geteuid() else (entry.pw_uid, entry.pw_gid)
+        if os.geteuid():
+            return None
+        found = (os.stat(nearest_existing(self.files, path)) for path in paths)
+        return next(((each.st_uid, each.st_gid) for each in found if each.st_uid), None)
+
+    def give(self, path: str, user: User, *, recursive: bool) -> None:
+        """Change the owner of a file or directory. Links inside a directory are not followed."""
+        os.chown(path, *user)
+        if recursive:
+            _give_below(self.resolve(path), user)
+
+    @contextlib.contextmanager
+    def keeping_owner(self, directory: str, names: Sequence[str]) -> Iterator[None]:
+        """As root, give these entries of `directory` and all below them to the user who owned the
+        first one before. Links are not followed."""
+        before = os.lstat(f"{directory}/{names[0]}")
+        try:
+            yield
+        finally:
+            if before.st_uid and not os.geteuid():
+                # A disk without owners may refuse, and one that was unplugged has no such file.
+                with contextlib.suppress(PermissionError, FileNotFoundError):
+                    _give_below(self.resolve(directory), (before.st_uid, before.st_gid), names)
+
+    def sync(self) -> None:
+        """Make the changes of `give` durable."""
+        os.sync()
+
+
+def _give_below(top: str, user: User, only: Sequence[str] | None = None) -> None:
+    for path, directories, names, descriptor in os.fwalk(top):
+        if only is not None and path == top:
+            directories[:] = [name for name in directories if name in only]
+            names[:] = [name for name in names if name in only]
+        for name in (*directories, *names):
+            os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
+
+
+def parent_of(path: str) -> str:
+    return path.rpartition("/")[0] or "/"
+
+
+def is_within(path: str, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory.rstrip('/')}/")
+
+
+def nearest_existing(files: Files, path: str) -> str:
+    while path != "/" and not files.exists(path):
+        path = parent_of(path)
+    return path
+
+
+class InThread(Protocol):
+    """Runs a blocking function outside the event loop."""
+
+    def __call__(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]: ...
+
+
+@contextlib.asynccontextmanager
+async def threads(count: int) -> AsyncIterator[tuple[InThread, contextlib.ExitStack]]:
+    """Yield a way to run blocking calls, and a stack for the locks and files that they use.
+
+    The stack is closed after the last call has ended, even if its caller was cancelled.
+    """
+    loop, pool, stack = (
+        asyncio.get_running_loop(),
+        ThreadPool(count, "backup"),
+        contextlib.ExitStack(),
+    )
+
+    def run(function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+        return loop.run_in_executor(pool, function, *arguments)
+
+    def close() -> None:
+        pool.shutdown()
+        stack.close()
+
+    try:
+        yield run, stack
+    finally:
+        await asyncio.shield(loop.run_in_executor(None, close))

@@ -1,0 +1,58 @@
+"""Gathers the observations from which `diagnosis` decides whether a domain leads to this node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from garage_lite.core.disk.fs.interfaces import gateway, machine_hosts
+from garage_lite.core.ports import Entropy, Files
+from garage_lite.services.certificates import probe
+from garage_lite.services.certificates.diagnosis import Observations, Reply, is_public
+from garage_lite.services.certificates.service import HttpsService, Ports
+
+
+async def observe(
+    service: HttpsService, files: Files, entropy: Entropy, domain: str, *, uses_dns_challenge: bool
+) -> Observations:
+    """Resolve the domain and test its ports. This can take half a minute."""
+    if not uses_dns_challenge:
+        await service.expect_forwarding()
+    ports = service.ports
+    own = await asyncio.to_thread(_own_addresses, files)
+    wildcard = None
+    async with ports.probe.lookup_lock:
+        addresses, has_ipv6_failed = await probe.resolve(domain)
+        if addresses:
+            wildcard, _ = await probe.resolve(f"check-{entropy.token(8).hex()}.{domain}")
+    found = addresses or []
+    replies: dict[str, Mapping[int, Reply]] = {}
+    if found:
+        async with service.listening():
+            tests = (_test_ports(ports, domain, address) for address in found)
+            replies.update(zip(found, await asyncio.gather(*tests), strict=True))
+    is_direct = any(each in own and ":" not in each and is_public(each) for each in found)
+    router = None if is_direct else await ports.forwarding.external_address()
+    return Observations(
+        domain, uses_dns_challenge, addresses, wildcard, replies, own, router, has_ipv6_failed
+    )
+
+
+async def _test_ports(ports: Ports, domain: str, address: str) -> Mapping[int, Reply]:
+    async def test(port: int, error: str | None, *, is_tls: bool) -> tuple[int, Reply]:
+        if error is not None:
+            return port, Reply.UNTESTED
+        return port, await ports.probe.test(domain, address, port, is_tls=is_tls)
+
+    return dict(
+        await asyncio.gather(
+            test(probe.HTTP_PORT, ports.http_error, is_tls=False),
+            test(ports.public_port, ports.https_error, is_tls=True),
+        )
+    )
+
+
+def _own_addresses(files: Files) -> list[str]:
+    router = gateway(files)
+    first = None if router is None else probe.source_address(router)
+    return sorted(machine_hosts(files), key=lambda each: each != first)

@@ -1,0 +1,398 @@
+"""Applies the HTTPS settings: saves them, opens the ports, and keeps the certificates current.
+
+One background task opens the ports and runs the orders, one at a time. A change of the settings
+stops that task, and starts a new one when the change is saved.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Final, NamedTuple, Protocol
+
+from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
+from garage_lite.core.errors import BadRequest, ConfigError, DataDirError
+from garage_lite.core.ports import Clock, Files
+from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.services.certificates import names
+from garage_lite.services.certificates.certificates import CertificateStore
+from garage_lite.services.certificates.forwarding import WebPortForwarding
+from garage_lite.services.certificates.lego import Issued, Lego, OrderFailed, remove_tree
+from garage_lite.services.certificates.probe import PortProbe
+from garage_lite.services.certificates.schedule import CertificateRecord
+from garage_lite.services.certificates.settings import DNS_01, HTTP_01, HttpsSettings, validated
+from garage_lite.web.http.tls import is_certificate_bundle
+
+log = logging.getLogger(__name__)
+
+SETTINGS_NAME: Final = "settings.json"
+POLL_SECONDS: Final = 5.0
+"""Interval between checks for new websites and for certificates that are due."""
+ALERTS_MAX: Final = 10
+"""One cause can make every certificate fail, which must not flood the event log."""
+REOPEN_MS: Final = 60_000
+"""Interval between attempts to open a port that is not available."""
+
+
+class Ports(Protocol):
+    """The HTTPS port and the HTTP port, as `server/https.py` implements them."""
+
+    public_port: int
+    https_error: str | None
+    http_error: str | None
+    probe: PortProbe
+    forwarding: WebPortForwarding
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the HTTPS port is open."""
+
+    def restrict_http_port(self) -> None:
+        """Show the console on the HTTP port only to the local network."""
+
+    def use_domain(self, domain: str) -> None: ...
+
+    async def open(self, service: HttpsService) -> None:
+        """Open the ports that are not open yet, and set their errors."""
+
+    async def close(self, drain_seconds: float) -> None: ...
+
+
+class CertificateStatus(NamedTuple):
+    name: str
+    record: CertificateRecord
+    due_ms: int
+    is_busy: bool
+    """Whether an order is running or waiting for its turn."""
+
+
+class HttpsService:
+    def __init__(
+        self,
+        directory: str,
+        files: Files,
+        clock: Clock,
+        catalog: CatalogCache,
+        ports: Ports,
+        environ: Mapping[str, str],
+    ) -> None:
+        self._directory = Path(directory).absolute()
+        self._files, self._clock, self._catalog, self._ports = files, clock, catalog, ports
+        self.settings: HttpsSettings | None = None
+        self.store = CertificateStore(files, self._directory / "certificates", clock)
+        self.lego = Lego(self._directory / "lego", environ)
+        self._load_error: str | None = None
+        self._lock = asyncio.Lock()
+        self._writing = asyncio.Lock()
+        """Held by the task while it writes files or opens ports, so that it is not cancelled."""
+        self._task: asyncio.Task[None] | None = None
+        self._ordering: str | None = None
+        self._is_stopped = False
+        self._checks = 0
+
+    async def start(self) -> None:
+        """Resume with the saved settings. Failures are reported by `errors`."""
+        await asyncio.to_thread(self._load)
+        async with self._paused():
+            pass
+
+    def _load(self) -> None:
+        path = self._directory / SETTINGS_NAME
+        try:
+            self.settings = validated(HttpsSettings(**json.loads(path.read_bytes())))
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError, TypeError, AttributeError, BadRequest) as error:
+            self._load_error = f"{path} can't be read ({error}). Set the domain again."
+            log.error("%s", self._load_error)
+        self.store.load()
+
+    async def stop(self, drain_seconds: float) -> None:
+        self._is_stopped = True
+        async with self._paused():
+            await self._ports.close(drain_seconds)
+
+    @contextlib.asynccontextmanager
+    async def _paused(self) -> AsyncIterator[None]:
+        """Stop the task during the block, then apply the settings. Raises DataDirError."""
+        async with self._lock:
+            try:
+                async with self._writing:
+                    await cancel_and_wait(self._task)
+                yield
+            except OSError as error:
+                raise self._write_error(error) from error
+            finally:
+                if self.settings is not None and not self._is_stopped:
+                    self._ports.use_domain(self.settings.domain)
+                    self._task = asyncio.create_task(self._run(self.settings))
+                    async with self._writing:
+                        await self._ports.open(self)
+
+    @property
+    def ports(self) -> Ports:
+        return self._ports
+
+    @contextlib.asynccontextmanager
+    async def listening(self) -> AsyncIterator[None]:
+        """Keep the ports open during the block, even if no domain is set."""
+        self._checks += 1
+        try:
+            await asyncio.shield(self._open_or_close_ports())
+            yield
+        finally:
+            self._checks -= 1
+            await asyncio.shield(self._open_or_close_ports())
+
+    async def _open_or_close_ports(self) -> None:
+        async with self._lock, self._writing:
+            if self._checks and not self._is_stopped:
+                await self._ports.open(self)
+            elif self.settings is None:
+                await self._ports.close(0)
+
+    # --- changes
+
+    async def change(self, edit: Callable[[HttpsSettings], HttpsSettings]) -> None:
+        """Save the edited settings and retry what has failed. Raises BadRequest or DataDirError."""
+
+        def edited() -> HttpsSettings:
+            return validated(edit(self.settings or HttpsSettings()))
+
+        pem = edited().ca_certificate  # invalid settings must not interrupt an order
+        if pem and not await asyncio.to_thread(is_certificate_bundle, pem):
+            raise BadRequest("The CA certificate must be a certificate in PEM format, with no key.")
+        async with self._paused():
+            settings = edited()
+            await asyncio.to_thread(self._save, settings)
+            self.settings, self._load_error = settings, None
+            self._make_due(force=False)
+
+    async def expect_forwarding(self) -> None:
+        """Keep the console on port 80 from the internet from now on, because the owner is about to
+        forward that port. Raises DataDirError."""
+        self._ports.restrict_http_port()
+        try:
+            await asyncio.to_thread(self._make_directory)
+        except OSError as error:
+            raise self._write_error(error) from error
+
+    def _write_error(self, error: OSError) -> DataDirError:
+        return DataDirError(f"can't write to {self._directory}: {error.strerror}")
+
+    def _make_directory(self) -> None:
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        make_directory_durably(self._files, str(self._directory))
+
+    def _save(self, settings: HttpsSettings) -> None:
+        self._make_directory()
+        text = json.dumps(asdict(settings), indent=2)
+        replace_whole(self._files, str(self._directory), SETTINGS_NAME, text.encode())
+
+    async def remove(self) -> None:
+        """Close the ports, and delete the settings, certificates and accounts. The folder stays,
+        because it keeps the console off port 80, which the router may still forward."""
+
+        def delete() -> None:
+            remove_tree(self._directory / SETTINGS_NAME)
+            if self._directory.exists():
+                self._files.sync_directory(str(self._directory))
+
+        async with self._paused():
+            await asyncio.to_thread(delete)
+            self.settings = self._load_error = None
+            await self._ports.close(0)
+            await self._ports.forwarding.close()
+            await self.store.clear()
+            await asyncio.to_thread(remove_tree, self._directory / "lego")
+
+    async def retry(self, *, force: bool) -> None:
+        """Retry now what has failed, or with `force` order everything again. Raises BadRequest."""
+        async with self._lock, self._writing:
+            if self.settings is None:
+                raise BadRequest("No domain is set. Set one with `garage-lite domain set`.")
+            await self._ports.open(self)
+            self._make_due(force=force)
+            is_ordering = self._ordering is not None
+        if not is_ordering:
+            async with self._paused():
+                pass
+
+    def _make_due(self, *, force: bool) -> None:
+        now_ms = self._now_ms()
+        for name in self._needed():
+            record = self.store.record(name)
+            if force or record.retry_ms:
+                self.store.records[name] = replace(record, retry_ms=now_ms)
+
+    # --- status
+
+    def _now_ms(self) -> int:
+        return self._clock.now_us() // 1000
+
+    async def has_lego(self) -> bool:
+        return await asyncio.to_thread(self.lego.program) is not None
+
+    def websites(self) -> list[tuple[str, str]]:
+        """Return the alias and the public host name of each website, the oldest bucket first."""
+        if self.settings is None:
+            return []
+        buckets = [each for each in self._catalog.buckets() if each.website.value is not None]
+        return [
+            (alias, host)
+            for bucket in sorted(buckets, key=lambda each: each.created_ms)
+            for alias, is_set in bucket.aliases.items()
+            if is_set and (host := names.site_host(self.settings.domain, alias))
+        ]
+
+    def _wanted(self) -> list[str]:
+        if self.settings is None:
+            return []
+        return names.needed_certificates(self.settings, (alias for alias, _ in self.websites()))
+
+    def _needed(self) -> list[str]:
+        return self._wanted()[: names.CERTIFICATES_MAX]
+
+    def certificates(self) -> list[CertificateStatus]:
+        found, now_ms = [], self._now_ms()
+        for name in self._needed():
+            assert self.settings is not None
+            record = self.store.record(name)
+            due_ms = max(record.due_ms(self.settings.directory_url, now_ms), now_ms)
+            is_busy = due_ms == now_ms or name == self._ordering
+            found.append(CertificateStatus(name, record, now_ms if is_busy else due_ms, is_busy))
+        return found
+
+    def errors(self) -> list[str]:
+        """Return what is wrong, apart from single certificates."""
+        found = [self._load_error, self._ports.https_error, self._ports.http_error]
+        if (excess := len(self._wanted()) - names.CERTIFICATES_MAX) > 0:
+            found.append(
+                f"A node keeps at most {names.CERTIFICATES_MAX} certificates. Website names"
+                f" without one: {excess}."
+            )
+        return [error for error in found if error]
+
+    def problems(self) -> tuple[tuple[str, str], ...]:
+        general = self._load_error or self._ports.https_error
+        found = [("", general)] if general else []
+        domain = "" if self.settings is None else self.settings.domain
+        essential = (domain, f"*.{domain}", names.console_host(domain))
+        found += [
+            (each.name, each.record.alert_text(each.name, self._now_ms()))
+            for each in self.certificates()
+            if each.record.needs_alert(is_essential=each.name in essential)
+        ]
+        return tuple(found[:ALERTS_MAX])
+
+    def url(self, host: str | None) -> str | None:
+        """Return the address of a public host, if it works."""
+        if host is None or not self._ports.is_open or not self.store.covers(host):
+            return None
+        port = self._ports.public_port
+        return f"https://{host}" if port == 443 else f"https://{host}:{port}"
+
+    def s3_url(self) -> str | None:
+        return None if self.settings is None else self.url(self.settings.domain)
+
+    def site_url(self, alias: str) -> str | None:
+        if self.settings is None:
+            return None
+        return self.url(names.site_host(self.settings.domain, alias))
+
+    def console_url(self) -> str | None:
+        return self.url(self.console_host)
+
+    @property
+    def console_host(self) -> str | None:
+        """The console's public name, if the owner has asked for one."""
+        if self.settings is None or not self.settings.public_console:
+            return None
+        return names.console_host(self.settings.domain)
+
+    # --- the background task
+
+    async def _run(self, settings: HttpsSettings) -> None:
+        reopen_ms = self._clock.monotonic_us() // 1000 + REOPEN_MS
+        while True:
+            try:
+                async with self._writing:
+                    if self._clock.monotonic_us() // 1000 >= reopen_ms:
+                        reopen_ms = self._clock.monotonic_us() // 1000 + REOPEN_MS
+                        await self._ports.open(self)
+                    await self.store.prune(self._needed())
+                due = next((each.name for each in self.certificates() if each.is_busy), None)
+                if due is not None:
+                    await self._order(settings, due)
+                    continue
+            except OSError as error:
+                log.error("Can't write to %s: %s", self._directory, error.strerror)
+            except Exception:
+                log.exception("Certificate renewal failed")
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _order(self, settings: HttpsSettings, name: str) -> None:
+        """Make one attempt, and record its outcome. Raises OSError if that can't be saved."""
+        store, before = self.store, self.store.record(name)
+        self._ordering = name
+        try:
+            async with self._writing:
+                store.records[name] = before.attempted(self._now_ms())
+                await store.save()
+            issued = await self._obtain(settings, name)
+            if issued.expires_ms <= self._now_ms():
+                raise OrderFailed("The new certificate seems expired. Check this node's clock.")
+            record = CertificateRecord(self._now_ms(), issued.expires_ms, settings.directory_url)
+            async with self._writing:
+                await store.install(name, issued, record)
+            log.info("Obtained a certificate for %s", name)
+        except asyncio.CancelledError:
+            if store.record(name).retry_ms:
+                store.records[name] = before
+                with contextlib.suppress(OSError):  # the saved record only delays the next attempt
+                    await store.save()
+            raise
+        except OrderFailed as error:
+            await self._record_failure(name, error)
+        except (OSError, ConfigError) as error:
+            await self._record_failure(name, OrderFailed(f"The node can't store it: {error}."))
+        finally:
+            self._ordering = None
+
+    async def _record_failure(self, name: str, error: OrderFailed) -> None:
+        async with self._writing:
+            record, now_ms = self.store.record(name), self._now_ms()
+            if error.message != record.error or not error.is_local:
+                log.warning("No certificate for %s: %s", name, error.message)
+            self.store.records[name] = (
+                record.postponed(error.message, now_ms)
+                if error.is_local
+                else record.failed(error.message, now_ms, is_rate_limited=error.is_rate_limited)
+            )
+            await self.store.save()
+
+    async def _obtain(self, settings: HttpsSettings, name: str) -> Issued:
+        """Order a certificate. A website's own domain may be with another DNS provider, so HTTP-01
+        is tried for it if DNS-01 fails."""
+        http_error = self._ports.http_error
+        if settings.challenge == HTTP_01:
+            if http_error:
+                raise OrderFailed(f"{HTTP_01} needs the HTTP port. {http_error}", is_local=True)
+            return await self.lego.obtain(settings, name, HTTP_01)
+        try:
+            return await self.lego.obtain(settings, name, DNS_01)
+        except OrderFailed as first:
+            is_final = first.is_local or first.is_rate_limited or http_error
+            if is_final or names.is_under(name, settings.domain):
+                raise
+            try:
+                return await self.lego.obtain(settings, name, HTTP_01)
+            except OrderFailed as second:
+                both = f"With {DNS_01}: {first.message} With {HTTP_01}: {second.message}"
+                raise OrderFailed(both) from second

@@ -1,0 +1,323 @@
+"""Sends signed requests to one server, and turns every failure into a RemoteError.
+
+It learns each bucket's region and addressing style from the server's errors. It never follows a
+redirect, so requests only go to the configured host, to its bucket subdomains, and for AWS to the
+host of the bucket's region. Bodies are never decompressed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import re
+import ssl
+from collections.abc import AsyncIterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from hashlib import sha256
+from io import BytesIO
+from typing import Final, NamedTuple
+
+import aiohttp
+from yarl import URL
+
+from garage_lite import __version__
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.limits import XML_BYTES_MAX
+from garage_lite.core.ports import Buffer, Clock
+from garage_lite.services.transfer.client import errors
+from garage_lite.services.transfer.client.backoff import Backoff
+from garage_lite.services.transfer.client.bodies import Upload, read_chunks
+from garage_lite.services.transfer.client.documents import error_fields, http_time_ms
+from garage_lite.services.transfer.client.endpoint import REGION, Endpoint
+from garage_lite.services.transfer.client.errors import RemoteError, quoted
+from garage_lite.services.transfer.client.signing import (
+    UNSIGNED_PAYLOAD,
+    has_blank_runs,
+    query_string,
+    signed_headers,
+)
+
+CONNECTIONS_MAX: Final = 32
+CONNECT_SECONDS: Final = 20.0
+READ_BUFFER_BYTES: Final = 128 * 1024
+HEADER_BYTES_MAX: Final = 32 * 1024
+HEADERS_MAX: Final = 1024
+ERROR_BYTES_MAX: Final = 64 * 1024
+DOCUMENT_STALLS_MAX: Final = 15
+"""A document may take this many stall timeouts in all. S3 sends spaces while it joins parts."""
+ROUTES_MAX: Final = 1024
+SKEW_MS_MAX: Final = 15 * 60_000
+_LOCATION: Final = re.compile(rb"<LocationConstraint[^>]*>(?!EU<)([\w.-]{1,64})<")
+"""Matches a region. `EU` is an old name at AWS for which no request can be signed."""
+_EXPECTED_REGION: Final = re.compile(r"expect(?:ing|ed:?) '(?:\d{8}/)?([^'/]+)")
+_VIRTUAL_HOSTS_ONLY: Final = ("SecondLevelDomainForbidden", "PathStyleDomainForbidden")
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    method: str
+    bucket: str = ""
+    key: str = ""
+    query: Mapping[str, str] = field(default_factory=dict)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    body: bytes | AsyncIterable[Buffer] = b""
+    length: int = 0
+    """The length of a streamed body."""
+
+
+class Reply(NamedTuple):
+    headers: dict[str, str]
+    body: bytes
+
+
+class _Route(NamedTuple):
+    region: str
+    virtual: bool
+
+
+def trusting(ca_pem: str) -> ssl.SSLContext:
+    """Return a context that also trusts `ca_pem`. This reads files. Raises InvalidArgument."""
+    context = ssl.create_default_context()
+    if ca_pem:
+        try:
+            context.load_verify_locations(cadata=ca_pem.encode("ascii", "ignore").decode())
+        except (ssl.SSLError, ValueError) as error:
+            raise InvalidArgument("The CA certificate is not in PEM format.") from error
+    return context
+
+
+def headers_of(response: aiohttp.ClientResponse) -> dict[str, str]:
+    joined: dict[str, str] = {}
+    for name, value in response.headers.items():
+        name = name.lower()
+        joined[name] = f"{joined[name]},{value}" if name in joined else value
+    return joined
+
+
+class Connection:
+    """A pool of connections to one server. Call `open` first and `close` last."""
+
+    _session: aiohttp.ClientSession
+
+    def __init__(self, endpoint: Endpoint, clock: Clock, backoff: Backoff, stall_s: float) -> None:
+        self._endpoint = endpoint
+        self._host = endpoint.host
+        self._clock = clock
+        self._backoff = backoff
+        self._stall_s = stall_s
+        self._default = _Route(endpoint.region or "us-east-1", endpoint.addressing == "virtual")
+        self._collapse_blanks = True
+        """The specification collapses blanks in signed headers, but Garage does not."""
+        self._routes: dict[str, _Route] = {}
+        """The buckets that the server has responded for."""
+
+    async def open(self) -> None:
+        secure = self._endpoint.scheme == "https"
+        context = await asyncio.to_thread(trusting, self._endpoint.ca_pem) if secure else None
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(limit=CONNECTIONS_MAX, ssl=context or True),
+            timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_SECONDS, sock_read=self._stall_s),
+            headers={"User-Agent": f"garage-lite/{__version__}", "Accept-Encoding": "identity"},
+            skip_auto_headers=("Content-Type",),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=False,
+            read_bufsize=READ_BUFFER_BYTES,
+            max_field_size=HEADER_BYTES_MAX,
+            max_headers=HEADERS_MAX,
+        )
+
+    async def close(self) -> None:
+        await self._session.close()
+
+    def region_of(self, bucket: str) -> str:
+        return self._routes.get(bucket, self._default).region
+
+    async def fetch(self, request: Request) -> Reply:
+        """Send a request and read its whole response. Only a streamed body is not retried."""
+        await self._find_route(request)
+        if isinstance(request.body, bytes):
+            return await self._backoff.run(lambda: self._fetch_once(request))
+        return await self._fetch_once(request)
+
+    async def stream(self, request: Request) -> aiohttp.ClientResponse:
+        """Return a successful response with its body unread. The caller must release it."""
+        return await self._backoff.run(lambda: self._respond(request))
+
+    async def _find_route(self, request: Request) -> None:
+        """Learn the region first if the request cannot be repeated or its errors have no body."""
+        repeatable = request.method != "HEAD" and isinstance(request.body, bytes)
+        if repeatable or request.bucket in self._routes:
+            return
+        with suppress(errors.Denied, errors.Missing, errors.Unsupported, errors.Refused):
+            await self.fetch(Request("GET", request.bucket, query={"location": ""}))
+
+    async def _fetch_once(self, request: Request) -> Reply:
+        async with await self._respond(request) as response:
+            body = await self._read(response, XML_BYTES_MAX)
+        if len(body) > XML_BYTES_MAX:
+            raise errors.ResponseTooLarge(f"{self._host} sent a document that is too large.")
+        # Some servers answer GetBucketLocation for any region, but no other request.
+        if "location" in request.query and (found := _LOCATION.search(body)):
+            route = self._routes.get(request.bucket, self._default)
+            self._remember(request.bucket, route._replace(region=found[1].decode()))
+        # CompleteMultipartUpload may fail after the status 200 was sent.
+        if b"<Error" in body.lstrip()[:200] and (fields := error_fields(body)):
+            raise self._error(response, fields)
+        return Reply(headers_of(response), body)
+
+    async def _read(self, response: aiohttp.ClientResponse, limit: int) -> bytes:
+        """Read a body until it ends or exceeds `limit`."""
+        body = bytearray()
+        try:
+            async with asyncio.timeout(self._stall_s * DOCUMENT_STALLS_MAX):
+                async for chunk in read_chunks(response, self._host):
+                    body += chunk
+                    if len(body) > limit:
+                        break
+        except TimeoutError as error:
+            raise errors.Stalled(f"{self._host} did not finish its response.") from error
+        return bytes(body)
+
+    async def _respond(self, request: Request) -> aiohttp.ClientResponse:
+        route = self._routes.get(request.bucket, self._default)
+        corrections = 2 if isinstance(request.body, bytes) else 0
+        while True:
+            collapsed = self._collapse_blanks
+            response = await self._send(request, route)
+            if 200 <= response.status < 300:
+                self._remember(request.bucket, route)
+                return response
+            async with response:
+                body = await self._read(response, ERROR_BYTES_MAX)
+            fields = error_fields(body)
+            better = self._corrected(route, request.bucket, response, fields or {})
+            if better == route or not corrections:
+                if fields is not None:
+                    self._remember(request.bucket, better)
+                error = self._error(response, fields)
+                is_refused = isinstance(error, errors.BadCredentials)
+                if is_refused and collapsed and has_blank_runs(request.headers):
+                    self._collapse_blanks = False
+                    raise errors.ServerFailed(error.message)  # The retry is signed the other way.
+                raise error
+            route, corrections = better, corrections - 1
+
+    def _remember(self, bucket: str, route: _Route) -> None:
+        if len(self._routes) >= ROUTES_MAX and bucket not in self._routes:
+            self._routes.clear()
+        self._routes[bucket] = self._default = route
+
+    def _corrected(
+        self, route: _Route, bucket: str, response: aiohttp.ClientResponse, fields: dict[str, str]
+    ) -> _Route:
+        """Return the route that an error response asks for."""
+        if response.status not in (301, 307, 400, 403):
+            return route
+        expected = _EXPECTED_REGION.search(fields.get("Message", ""))
+        region = response.headers.get("x-amz-bucket-region") or fields.get("Region")
+        region = region or (expected[1] if expected else "")
+        if region != route.region and REGION.fullmatch(region):
+            return route._replace(region=region)
+        subdomain = f"{bucket}.{self._endpoint.host_in(route.region)}"
+        asked = fields.get("Code") in _VIRTUAL_HOSTS_ONLY or fields.get("Endpoint") == subdomain
+        if asked and self._endpoint.addressing == "auto":
+            return route._replace(virtual=True)
+        return route
+
+    async def _send(self, request: Request, route: _Route) -> aiohttp.ClientResponse:
+        host, path = self._endpoint.locate(request.bucket, request.key, *route)
+        query = query_string(request.query)
+        data: BytesIO | Upload | None
+        if isinstance(request.body, bytes):
+            data = BytesIO(request.body) if request.body else None
+            payload_hash = sha256(request.body).hexdigest()
+        else:
+            data = Upload(request.body, request.length, self._host, self._stall_s)
+            payload_hash = UNSIGNED_PAYLOAD
+        headers = signed_headers(
+            self._endpoint,
+            route.region,
+            (request.method, path, query),
+            {**request.headers, "host": host},
+            payload_hash,
+            self._clock.now_us() // 1_000_000,
+            collapse_blanks=self._collapse_blanks,
+        )
+        url = URL(
+            f"{self._endpoint.scheme}://{host}{path}{'?' if query else ''}{query}", encoded=True
+        )
+        try:
+            return await self._session.request(
+                request.method, url, headers=headers, data=data, allow_redirects=False
+            )
+        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+            if isinstance(data, Upload) and data.failure is not None:
+                raise data.failure from None
+            # aiohttp's errors hold the request's headers, so they are not chained.
+            raise connection_error(host, error) from None
+        except ValueError:
+            raise errors.Refused("A header has characters that HTTP cannot carry.") from None
+        finally:
+            if isinstance(data, Upload):
+                await data.stop()
+
+    def _error(
+        self, response: aiohttp.ClientResponse, fields: dict[str, str] | None
+    ) -> RemoteError:
+        status, headers = response.status, response.headers
+        if 300 <= status < 400:
+            target = headers.get("location") or (fields or {}).get("Endpoint") or "another address"
+            return errors.Redirected(
+                f"{self._host} redirects to {quoted(target.partition('?')[0])}. Redirects are not"
+                " followed; use the address of the S3 API itself.",
+                status=status,
+            )
+        if fields is None and response.method != "HEAD" and status in (400, 401, 404, 405):
+            return errors.NotS3(
+                f"{self._host} responds with status {status}, but not as an S3 server does. Check"
+                " the port, and whether the address needs http:// or https://.",
+                status=status,
+            )
+        theirs_ms = http_time_ms(headers.get("date", ""))
+        skew_ms = 0 if theirs_ms is None else abs(theirs_ms - self._clock.now_us() // 1000)
+        retry_after = headers.get("retry-after", "")
+        message = (fields or {}).get("Message", "")
+        return errors.error_of_response(
+            self._host,
+            status,
+            (fields or {}).get("Code", ""),
+            message,
+            skewed=skew_ms > SKEW_MS_MAX,
+            retry_after_s=int(retry_after) if re.fullmatch("[0-9]{1,6}", retry_after) else 0,
+        )
+
+
+def connection_error(host: str, error: Exception) -> RemoteError:
+    match error:
+        case aiohttp.ClientConnectorDNSError():
+            return errors.NameNotFound(f"The DNS lookup of {host} failed. Check the name.")
+        case aiohttp.ClientConnectorCertificateError():
+            reason = getattr(error.certificate_error, "verify_message", "unknown reason")
+            return errors.BadCertificate(
+                f"The certificate of {host} is not valid ({quoted(reason).rstrip('.')}). If a"
+                " private CA issued it, provide that CA's certificate."
+            )
+        case aiohttp.ClientSSLError():
+            return errors.NotS3(
+                f"The TLS handshake with {host} failed. If it serves plain HTTP, use http://."
+            )
+        case aiohttp.ConnectionTimeoutError():
+            return errors.Unreachable(f"{host} is unreachable: the connection attempt timed out.")
+        case aiohttp.ClientConnectorError():
+            reason = {
+                errno.ECONNREFUSED: "it refuses the connection",
+                errno.EHOSTUNREACH: "there is no route to it",
+                errno.ENETUNREACH: "there is no route to it",
+            }.get(error.os_error.errno or 0, "the connection failed")
+            return errors.Unreachable(f"{host} is unreachable: {reason}.")
+        case TimeoutError():
+            return errors.Stalled(f"{host} does not respond.")
+        case aiohttp.ClientResponseError() | aiohttp.http.HttpProcessingError():
+            return errors.NotS3(f"{host} does not respond with valid HTTP. Check the port.")
+    return errors.Unreachable(f"{host} closed the connection without a response.")

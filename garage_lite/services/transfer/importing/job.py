@@ -1,0 +1,274 @@
+"""Runs one import, bucket by bucket, and keeps its record up to date.
+
+Every step can be repeated, so a restart simply begins the unfinished bucket again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+import shlex
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from garage_lite.core import errors
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.tasks import in_background
+from garage_lite.core.text.plurals import format_count
+from garage_lite.services.transfer.client import errors as remote
+from garage_lite.services.transfer.client.backoff import Backoff
+from garage_lite.services.transfer.client.s3 import S3Client
+from garage_lite.services.transfer.engine.interfaces import (
+    FatalError,
+    TemporaryError,
+    TransferError,
+)
+from garage_lite.services.transfer.engine.retry import PAUSES_SECONDS, Retrier
+from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
+from garage_lite.services.transfer.importing.context import ImportContext
+from garage_lite.services.transfer.importing.destination import SAME_CONTENT, LocalDestination
+from garage_lite.services.transfer.importing.probe import endpoint_of, garage_takeover
+from garage_lite.services.transfer.importing.record import (
+    BucketRecord,
+    ImportOptions,
+    ImportRecord,
+    SourceAccess,
+    State,
+)
+from garage_lite.services.transfer.importing.source import Clients, RemoteSource, remote_errors
+from garage_lite.services.transfer.importing.writer import (
+    LARGE_STREAMS_MAX,
+    WriteTarget,
+    abort_leftovers,
+)
+from garage_lite.services.transfer.takeover.garage import GarageTakeover
+from garage_lite.services.transfer.takeover.notes import Kind
+from garage_lite.services.transfer.takeover.service import BucketTakeover
+
+log = logging.getLogger(__name__)
+
+_PASSES_MAX: Final = 2
+"""The second pass copies the keys that failed during a short outage."""
+_VERSIONED: Final = re.compile(rb"<Status>\s*(Enabled|Suspended)")
+
+
+class Patience(NamedTuple):
+    """How long an import keeps trying. All times are in seconds."""
+
+    listings: Backoff = Backoff(attempts=7)
+    objects: Backoff = Backoff(attempts=2)
+    step_pauses: Sequence[float] = PAUSES_SECONDS
+    outage_pauses: Sequence[float] = (2, 10, 30)
+    """Between passes over a bucket that get nowhere."""
+    restart_pauses: Sequence[float] = (60, 120, 300, 600)
+    """Further pauses after a restart, because after a power cut the source may start later."""
+
+
+@contextlib.contextmanager
+def _step_errors() -> Iterator[None]:
+    """Convert the errors of a step that concerns a whole bucket."""
+    try:
+        with remote_errors(FatalError):
+            yield
+    except (errors.DiskFull, errors.StorageFailed) as error:
+        raise FatalError(error.message) from error
+    except (errors.NodeError, errors.Conflict) as error:
+        raise TemporaryError(error.message) from error
+    except errors.CallerError as error:
+        raise FatalError(error.message) from error
+
+
+class ImportJob:
+    def __init__(
+        self,
+        context: ImportContext,
+        record: ImportRecord,
+        access: SourceAccess,
+        patience: Patience,
+        *,
+        is_resumed: bool,
+    ) -> None:
+        self._context = context
+        self._record = record
+        self._report = record.report
+        self._access = access
+        self._patience = patience
+        self._pauses = (*patience.outage_pauses, *(patience.restart_pauses if is_resumed else ()))
+        self._retry = Retrier(record.report, patience.step_pauses)
+        endpoint, clock = endpoint_of(access), context.storage.clock
+        self._clients = Clients(
+            S3Client(endpoint, clock, backoff=patience.listings),
+            S3Client(endpoint, clock, backoff=patience.objects),
+        )
+        self._garage: GarageTakeover | None = None
+
+    async def run(self) -> None:
+        """Import the buckets that are not done. Raises TransferError if any could not be."""
+        record = self._record
+        async with contextlib.AsyncExitStack() as stack:
+            for client in self._clients:
+                await stack.enter_async_context(client)
+            self._garage = await stack.enter_async_context(
+                garage_takeover(self._context, self._access, self._patience.listings)
+            )
+            if self._garage is not None:
+                await self._persist(self._garage.load)
+            pending = [one for one in record.buckets if one.state in (State.WAITING, State.RUNNING)]
+            await stack.enter_async_context(in_background(self._count(pending)))
+            for bucket in pending:
+                await self._import(bucket)
+            if self._garage is not None and record.is_whole_source:
+                names = [bucket.name for bucket in record.buckets]
+                await self._persist(partial(self._garage.take_the_rest, names))
+                self._keep_key_notes()
+        if failed := [bucket for bucket in record.buckets if bucket.state is State.FAILED]:
+            others = (
+                f" {format_count(len(failed) - 1, 'more bucket')} failed." if failed[1:] else ""
+            )
+            raise FatalError(f"Bucket {failed[0].name}: {failed[0].error}{others}")
+
+    def _source(self, name: str, versions: bool) -> RemoteSource:
+        return RemoteSource(self._clients, name, versions, partial(self._report.add_note, name))
+
+    async def _count(self, buckets: Sequence[BucketRecord]) -> None:
+        """Count the source's objects for the estimate, while they are already being copied."""
+        for bucket in buckets:
+            try:
+                if self._report.counts(bucket.name).total is None:
+                    with _step_errors():
+                        versions = self._record.options.versions and await self._is_versioned(
+                            bucket.name
+                        )
+                    source = self._source(bucket.name, versions is not False)
+                    await count_source(source, self._report, bucket.name)
+            except TransferError as error:  # The copy reports it, if it meets it too.
+                log.info("The objects of %s were not counted: %s", bucket.name, error)
+
+    async def _persist(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step through an outage, for as long as it copies something in between."""
+        pauses = iter(self._pauses)
+        while True:
+            copied = self._report.sum().copied
+            try:
+                with _step_errors():
+                    await step()
+                self._report.retrying = None
+                return
+            except TemporaryError as error:
+                if self._report.sum().copied > copied:
+                    pauses = iter(self._pauses)
+                if (pause := next(pauses, None)) is None:
+                    raise
+                self._report.retrying = str(error)
+                log.warning("The import continues in %g s: %s", pause, error)
+            await asyncio.sleep(pause)
+
+    async def _import(self, bucket: BucketRecord) -> None:
+        """Raises TemporaryError, which would stop the other buckets too."""
+        bucket.state = State.RUNNING
+        try:
+            await self._persist(partial(self._import_once, bucket))
+            bucket.state = State.FINISHED
+        except TransferError as error:
+            bucket.state, bucket.error = State.FAILED, str(error)
+            if isinstance(error, TemporaryError):
+                raise
+
+    async def _import_once(self, bucket: BucketRecord) -> None:
+        context, name = self._context, bucket.name
+        is_versioned = await self._is_versioned(name)
+        options = self._record.options
+        if is_versioned is False:
+            options = replace(options, versions=False)
+        bucket_id = await self._local_bucket(name)
+        takeover = BucketTakeover(
+            context.access, self._clients.listings, self._garage, name, bucket_id
+        )
+        try:
+            await takeover.before_copy(versions=options.versions)
+            if options.versions:
+                await self._enable_versioning(bucket_id)
+            await self._copy(name, bucket_id, options)
+            counts = self._report.counts(name)
+            await takeover.after_copy(complete=not (counts.failed or counts.conflicts))
+        finally:
+            notes = [(note.kind, note.message) for note in takeover.notes()]
+            if is_versioned and not options.versions:
+                message = (
+                    "The source keeps versions. To copy the older ones, import again with"
+                    " --versions."
+                )
+                notes.append((Kind.WARNING.value, message))
+            self._record.set_notes(bucket, notes)
+            self._keep_key_notes()
+        if not any(bits for _, bits in context.access.catalog.bucket_by_id(bucket_id).keys.items()):
+            command = f"garage-lite bucket allow {shlex.quote(name)} --key KEY --read --write"
+            message = (
+                "No access key has permissions for the bucket. Grant them on its Access tab in"
+                f" the console, or run: {command}"
+            )
+            self._record.set_notes(bucket, [*notes, (Kind.WARNING.value, message)])
+
+    def _keep_key_notes(self) -> None:
+        if self._garage is not None:
+            notes = self._garage.notes.summary()
+            self._record.key_notes = [(note.kind, note.message) for note in notes]
+
+    async def _is_versioned(self, name: str) -> bool | None:
+        """Return whether the source's bucket has had versioning, or None if that is unknown."""
+        try:
+            body = await self._clients.listings.get_subresource(name, "versioning")
+        except remote.Unsupported:
+            return False
+        except remote.BadCredentials:
+            raise
+        except (remote.Denied, remote.Refused):
+            return None
+        return _VERSIONED.search(body or b"") is not None
+
+    async def _local_bucket(self, name: str) -> BucketId:
+        access = self._context.access
+        await access.catalog.fetch_latest()
+        try:
+            return access.catalog.resolve(name).id
+        except errors.NoSuchBucket:
+            return await access.buckets.create(global_alias=name)
+
+    async def _enable_versioning(self, bucket_id: BucketId) -> None:
+        access = self._context.access
+        versioning = access.catalog.bucket_by_id(bucket_id).versioning.value
+        if versioning == Versioning.SUSPENDED:
+            raise FatalError("Versioning is suspended here. Enable it to import versions.")
+        if versioning == Versioning.OFF:
+            await access.buckets.set_versioning(bucket_id, Versioning.ENABLED)
+
+    async def _copy(self, name: str, bucket_id: BucketId, options: ImportOptions) -> None:
+        context = self._context
+        origin = f"{self._clients.objects.endpoint.host}/{name}"
+        target = WriteTarget(
+            context.storage,
+            context.objects,
+            context.uploads,
+            initiator=f"import-{context.storage.node.hex()[:16]}",
+            source_id=blake2b(origin.encode(), digest_size=6).hexdigest(),
+            enforce_etags=not options.ignore_etags,
+            large_streams=asyncio.Semaphore(LARGE_STREAMS_MAX),
+        )
+        await abort_leftovers(context.uploads, bucket_id, target.initiator)
+        catalog = context.access.catalog
+        destination = LocalDestination(target, catalog, bucket_id, options, self._retry)
+        source = self._source(name, options.versions)
+        report = self._report
+        for _ in range(_PASSES_MAX):
+            # Every pass finds these objects again.
+            report.notes = [
+                n for n in report.notes if (n.bucket, n.message) != (name, SAME_CONTENT)
+            ]
+            if not await copy_bucket(source, destination, report, name, RunOptions(), self._retry):
+                return

@@ -1,0 +1,132 @@
+"""The settings and the saved state of an import. A record contains no credentials. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from typing import Any, Final
+
+from garage_lite.services.transfer.engine.report import Report
+from garage_lite.services.transfer.takeover.notes import Kind
+
+BUCKETS_MAX: Final = 1000
+SETTINGS_CHARS_MAX: Final = 256 * 1024
+"""The notes about the settings of all buckets."""
+_FORMAT: Final = 1
+
+
+class State(StrEnum):
+    WAITING = "waiting"
+    """Only for a bucket that the import has not reached."""
+    RUNNING = "running"
+    FINISHED = "finished"
+    """Every key was examined. The counts say whether all were copied."""
+    FAILED = "failed"
+    CANCELED = "canceled"
+
+
+@dataclass(frozen=True, slots=True)
+class ImportOptions:
+    versions: bool = False
+    """Copy all versions and delete markers."""
+    overwrite: bool = False
+    """Replace objects that were not imported from this source."""
+    ignore_etags: bool = False
+    """Copy an object even if its content does not match its ETag."""
+    recheck: bool = False
+    """Compare the tags and locks of unchanged objects, which listings do not show."""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceAccess:
+    """How to reach the source. It is saved only while the import runs."""
+
+    url: str
+    access_key_id: str
+    secret_access_key: str = field(repr=False)
+    region: str = ""
+    ca_pem: str = field(default="", repr=False)
+    admin_url: str = ""
+    """Garage's Admin API, or empty."""
+    admin_token: str = field(default="", repr=False)
+
+
+@dataclass(slots=True)
+class BucketRecord:
+    name: str
+    state: State = State.WAITING
+    error: str | None = None
+    notes: list[tuple[str, str]] = field(default_factory=list)
+    """The kind and the message of each note about the bucket's settings."""
+
+
+@dataclass(slots=True)
+class ImportRecord:
+    id: str
+    url: str
+    admin_url: str
+    options: ImportOptions
+    is_whole_source: bool
+    """Whether the user named no buckets."""
+    buckets: list[BucketRecord]
+    started_ms: int
+    ended_ms: int | None = None
+    state: State = State.RUNNING
+    error: str | None = None
+    report: Report = field(default_factory=Report)
+    key_notes: list[tuple[str, str]] = field(default_factory=list)
+    """Like `BucketRecord.notes`, about Garage's access keys."""
+
+    def set_notes(self, bucket: BucketRecord, notes: list[tuple[str, str]]) -> None:
+        """Replace a bucket's notes. If the report is full, keep only whether it is public."""
+        others = (text for one in self.buckets if one is not bucket for _, text in one.notes)
+        if notes and sum(map(len, others)) > SETTINGS_CHARS_MAX:
+            notes = [(kind, "The bucket is public.") for kind, _ in notes if kind == Kind.PUBLIC]
+            notes.append(
+                (
+                    Kind.WARNING.value,
+                    "The report is full. Import this bucket separately to see its notes.",
+                )
+            )
+        bucket.notes = notes
+
+    def has_settings_of(self, other: ImportRecord) -> bool:
+        def settings(record: ImportRecord) -> object:
+            names = {bucket.name for bucket in record.buckets}
+            return record.url, record.admin_url, record.options, record.is_whole_source, names
+
+        return settings(self) == settings(other)
+
+    def end(self, state: State, now_ms: int, error: str | None = None) -> None:
+        self.state, self.ended_ms, self.error = state, now_ms, error
+        self.report.retrying = None
+        for bucket in self.buckets:
+            if bucket.state is State.RUNNING:
+                bucket.state = state
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every object of every bucket is here."""
+        counts = self.report.sum()
+        return self.state is State.FINISHED and not (counts.failed or counts.conflicts)
+
+    def pack(self) -> dict[str, Any]:
+        return {"format": _FORMAT, **asdict(self)}
+
+    @classmethod
+    def unpack(cls, data: Any) -> ImportRecord:
+        """Raises ValueError if `data` is not from `pack`."""
+        try:
+            fields = dict(data)
+            if fields.pop("format") != _FORMAT:
+                raise ValueError("it has a newer format")
+            fields["options"] = ImportOptions(**fields["options"])
+            fields["buckets"] = [
+                BucketRecord(**(each | {"state": State(each["state"])}))
+                for each in fields["buckets"]
+            ]
+            fields["state"] = State(fields["state"])
+            fields["report"] = Report.unpack(fields["report"])
+            return cls(**fields)
+        except (LookupError, TypeError, AttributeError) as error:
+            raise ValueError(f"it has unexpected fields: {error}") from error

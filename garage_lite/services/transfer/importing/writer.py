@@ -1,0 +1,243 @@
+"""Stores one version of a source's object with its time, ETag, parts, headers, tags and lock.
+
+These are ordinary conditional writes, so quotas, default encryption, default retention and
+notifications apply, and every release can read the rows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import accumulate
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core import errors
+from garage_lite.core.crdt import LwwMap
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
+from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX
+from garage_lite.core.model import tags
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.object_lock.configuration import is_lock_enabled
+from garage_lite.core.model.object_lock.retention import NO_LOCK, with_initial_lock
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest, Uploads
+from garage_lite.core.store.objects.commit import commit_version, placeholder_timestamp
+from garage_lite.core.store.objects.requests import Origin, PutRequest, WriteCondition
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.services.transfer.engine.interfaces import (
+    Details,
+    Entry,
+    FatalError,
+    KeyTransfer,
+    ObjectChanged,
+    ObjectError,
+    Source,
+    TemporaryError,
+)
+from garage_lite.services.transfer.importing.content import EtagCheck, SourceBody
+from garage_lite.services.transfer.importing.plan import parse_etag
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import MTIME_MS_MAX, stored_headers
+
+log = logging.getLogger(__name__)
+
+IMPORTED: Final = "imported"
+"""The attribute of an imported version. Its value identifies the source bucket."""
+LARGE_STREAMS_MAX: Final = 6
+"""Large objects and parts in transfer at a time. More would leave clients no body memory."""
+_LARGE_BYTES: Final = MIB
+
+
+class WriteTarget(NamedTuple):
+    storage: Storage
+    objects: Objects
+    uploads: Uploads
+    initiator: str
+    """Marks the multipart uploads of this node's imports."""
+    source_id: str
+    enforce_etags: bool
+    large_streams: asyncio.Semaphore
+
+
+@contextlib.contextmanager
+def local_errors() -> Iterator[None]:
+    """Convert the errors of this cluster to those of a transfer."""
+    try:
+        yield
+    except (errors.PreconditionFailed, errors.NoSuchKey, errors.NoSuchVersion) as error:
+        raise ObjectChanged("The object was changed here during the import.") from error
+    except errors.QuotaExceeded as error:
+        raise FatalError(f"The bucket's quota is used up. {error.message}") from error
+    except errors.NoSuchBucket as error:
+        raise FatalError("The bucket was deleted here during the import.") from error
+    except (errors.DiskFull, errors.StorageFailed) as error:
+        raise FatalError(f"This cluster cannot store the data: {error.message}") from error
+    except (errors.NodeError, errors.Conflict, errors.NoSuchUpload) as error:
+        raise TemporaryError(f"This cluster cannot store the data: {error.message}") from error
+    except (errors.CallerError, S3Error) as error:
+        raise ObjectError(f"The object cannot be stored here: {error.message}") from error
+
+
+async def abort_leftovers(uploads: Uploads, bucket: BucketId, initiator: str) -> None:
+    """Abort the multipart uploads that an import of this node left when it was killed."""
+    after = None
+    while True:
+        page = await uploads.list_uploads(bucket, after=after)
+        for entry in page.entries:
+            if entry.upload.initiator == initiator:
+                with contextlib.suppress(errors.NoSuchUpload):
+                    await uploads.abort(bucket, entry.key, entry.upload_id)
+        if (after := page.next) is None:
+            return
+
+
+def storable(details: Details, bucket: Bucket, transfer: KeyTransfer) -> Details:
+    """Return the tags and the lock that the bucket can keep, and report the rest."""
+    try:
+        details = details._replace(tags=tags.checked(details.tags, tags.OBJECT_TAGS_MAX))
+    except errors.InvalidTag as error:
+        transfer.note(f"The tags were not kept: {error.message}.")
+        details = details._replace(tags=())
+    if not is_lock_enabled(bucket):
+        if details.lock.retention or details.lock.legal_hold:
+            transfer.note(
+                "The retention or legal hold was not kept, because the bucket here has no Object"
+                " Lock."
+            )
+        details = details._replace(lock=NO_LOCK)
+    return details
+
+
+class VersionWriter:
+    """Copies one entry."""
+
+    def __init__(
+        self, target: WriteTarget, source: Source, entry: Entry, transfer: KeyTransfer
+    ) -> None:
+        self._target = target
+        self._source = source
+        self._entry = entry
+        self._key = entry.key.encode()
+        self._transfer = transfer
+        self._check = EtagCheck(entry, transfer, is_enforced=target.enforce_etags)
+        self._origin = Origin(min(max(entry.mtime_ms, 0), MTIME_MS_MAX), parse_etag(entry.etag))
+
+    async def write(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
+        """Make the entry the current version if `guard` holds. Raises TransferError."""
+        entry, etag = self._entry, self._origin.etag
+        if entry.size > OBJECT_BYTES_MAX:
+            raise ObjectError("The object is larger than the largest that can be stored here.")
+        sizes = None
+        if etag and etag[1] and entry.size and not entry.is_marker:
+            sizes = await self._transfer.retry(lambda: self._source.part_sizes(entry))
+
+        async def attempt() -> ObjectVersion:
+            with local_errors():
+                if entry.is_marker:
+                    return await self._write_marker(bucket, guard)
+                if sizes:
+                    return await self._write_parts(bucket, guard, sizes)
+                if entry.size <= _LARGE_BYTES:
+                    return await self._write_whole(bucket, guard)
+                async with self._target.large_streams:
+                    return await self._write_whole(bucket, guard)
+
+        return await self._transfer.retry(attempt)
+
+    def _body(self, start: int, end: int) -> contextlib.aclosing[SourceBody]:
+        body = SourceBody(self._source, self._entry, start, end, self._transfer)
+        return contextlib.aclosing(body)
+
+    async def _attributes(self, bucket: Bucket, headers: Mapping[str, str]) -> LwwMap[Any]:
+        details = await self._transfer.retry(lambda: self._source.details(self._entry, headers))
+        details = storable(details, bucket, self._transfer)
+        attributes = with_initial_lock(tags.initial_attributes(details.tags), details.lock)
+        return attributes.set(IMPORTED, self._target.source_id, 0)
+
+    async def _write_marker(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
+        storage = self._target.storage
+        marker = ObjectVersion(
+            placeholder_timestamp(VersionId(storage.entropy.token(VERSION_ID_BYTES))),
+            VersionKind.DELETE_MARKER,
+            self._origin.mtime_ms,
+            attributes=tags.initial_attributes(()).set(IMPORTED, self._target.source_id, 0),
+        )
+        return await commit_version(storage, bucket, self._key, marker, condition=guard)
+
+    async def _write_whole(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
+        async with self._body(0, self._entry.size) as body:
+            headers = await body.headers()
+            body.verify = lambda md5: self._check.whole(md5, headers)
+            request = PutRequest(
+                bucket,
+                self._key,
+                body,
+                stored_headers(headers),
+                guard=guard,
+                attributes=await self._attributes(bucket, headers),
+                origin=self._origin,
+            )
+            return await self._target.objects.put(request)
+
+    async def _write_parts(
+        self, bucket: Bucket, guard: WriteCondition, sizes: Sequence[int]
+    ) -> ObjectVersion:
+        target = self._target
+        await target.objects.check_early(bucket, self._key, self._entry.size, guard)
+        headers = await headers_of(self._source, self._entry, self._transfer)
+        attributes = await self._attributes(bucket, headers)
+        upload, _ = await target.uploads.create(
+            CreateUploadRequest(
+                bucket, self._key, target.initiator, stored_headers(headers), attributes=attributes
+            )
+        )
+        try:
+            md5s = await self._copy_parts(bucket, upload, sizes)
+            self._check.parts(md5s, headers)
+            parts = [CompletedPart(number, md5.hex()) for number, md5 in enumerate(md5s, 1)]
+            result = await target.uploads.complete(
+                CompleteRequest(bucket, self._key, upload, parts, guard=guard, origin=self._origin)
+            )
+        except BaseException:
+            await self._abort(bucket, upload)
+            raise
+        if result.version is None:
+            raise errors.NoSuchKey
+        return result.version
+
+    async def _copy_parts(
+        self, bucket: Bucket, upload: VersionId, sizes: Sequence[int]
+    ) -> list[bytes]:
+        """Store the parts, several at a time, and return their MD5 digests."""
+        md5s = [b""] * len(sizes)
+        waiting = enumerate(accumulate(sizes))
+
+        async def copy_some() -> None:
+            for index, end in waiting:
+                async with self._target.large_streams, self._body(end - sizes[index], end) as body:
+                    request = PartRequest(bucket, self._key, upload, index + 1, body)
+                    md5s[index] = (await self._target.uploads.put_part(request)).etag
+
+        await gather_or_cancel(copy_some() for _ in range(min(len(sizes), LARGE_STREAMS_MAX)))
+        return md5s
+
+    async def _abort(self, bucket: Bucket, upload: VersionId) -> None:
+        try:
+            await self._target.uploads.abort(bucket.id, self._key, upload)
+        except errors.NoSuchUpload:
+            pass  # It was completed after all, or someone else aborted it.
+        except errors.GarageLiteError as error:
+            log.warning("An unfinished upload is left for the next import to abort: %s", error)
+
+
+async def headers_of(source: Source, entry: Entry, transfer: KeyTransfer) -> Mapping[str, str]:
+    """Return an entry's headers by reading at most one byte. Not every server reports tags in a
+    HEAD response."""
+    body = SourceBody(source, entry, 0, min(entry.size, 1), transfer)
+    async with contextlib.aclosing(body):
+        return await body.headers()

@@ -1,0 +1,306 @@
+"""Takes over a bucket's settings, in an order that is safe at every step.
+
+Before the copy come the settings that decide how objects are stored. After it come restrictions,
+and only then what grants access. Lifecycle rules and the default retention could delete or lock
+imported objects, so they wait for a copy without failures. Quotas and outdated lifecycle rules from
+an earlier import are off during the copy. Every step can be repeated after a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from garage_lite.core.errors import GarageLiteError, MalformedPolicy
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.access.actions import GET_OBJECT
+from garage_lite.core.model.access.settings import (
+    Block,
+    Ownership,
+    blocks,
+    policy_of,
+    public_access,
+)
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.vault import MAX_RETENTION
+from garage_lite.core.model.website import WebsiteDocument
+from garage_lite.core.model.website import check as check_website
+from garage_lite.core.store.access import BucketAccess
+from garage_lite.services.transfer.client import errors
+from garage_lite.services.transfer.client.s3 import S3Client
+from garage_lite.services.transfer.takeover import documents as names
+from garage_lite.services.transfer.takeover.documents import SUBRESOURCES, SourceSettings, convert
+from garage_lite.services.transfer.takeover.garage import GarageTakeover
+from garage_lite.services.transfer.takeover.garage_api import BucketInfo
+from garage_lite.services.transfer.takeover.notes import Kind, Note, Notes
+from garage_lite.services.transfer.takeover.policy import named_keys, usable_policy
+from garage_lite.services.transfer.takeover.writer import (
+    PERMISSIONS,
+    SettingsWriter,
+    digest,
+    record_of,
+)
+from garage_lite.web.http.middleware import SERVER
+
+_HARMLESS: Final = (names.VERSIONING, names.ENCRYPTION, names.CORS, names.TAGS)
+"""The settings that can neither expose, delete nor lock the objects that a bucket already has."""
+_OWN_OBJECTS: Final = "The bucket already had objects of its own, to which it would also apply"
+_UNRESTRICTED: Final = (
+    "Without the source's policy and public access block, it could allow more than the source does"
+)
+_INCOMPLETE: Final = "It waits for an import of this bucket that copies every object"
+_PUBLIC_WAYS: Final = {
+    "read": "Anyone may read {}.",
+    "list": "Anyone may list {}.",
+    "write": "Anyone may write or delete {}.",
+}
+
+
+async def read_settings(client: S3Client, bucket: str) -> SourceSettings:
+    """Raises RemoteError, unless the error concerns only one setting."""
+    found = SourceSettings(is_garage=await client.server_name(bucket) == SERVER)
+    for name in SUBRESOURCES:
+        try:
+            if body := await client.get_subresource(bucket, name):
+                found.bodies[name] = body
+        except errors.Unsupported:
+            found.is_garage |= name == "policy"
+        except errors.BadCredentials:
+            raise
+        except errors.Denied:
+            found.refused[name] = "The source denies access. Use a key that owns the bucket."
+        except (errors.Refused, errors.ResponseTooLarge, errors.NotS3) as error:
+            found.refused[name] = error.message
+    return found
+
+
+class BucketTakeover:
+    """The takeover of one bucket. Its methods raise NoSuchBucket and Unavailable, which includes
+    RemoteError."""
+
+    def __init__(
+        self,
+        access: BucketAccess,
+        client: S3Client,
+        garage: GarageTakeover | None,
+        name: str,
+        bucket_id: BucketId,
+    ) -> None:
+        self._access = access
+        self._client = client
+        self._garage = garage
+        self._name = name
+        self._notes = Notes()
+        self._writer = SettingsWriter(access, bucket_id, client.endpoint.url, self._notes)
+        self._source = SourceSettings()
+        self._wanted: dict[str, Any] = {}
+        self._is_imported = False
+        """Whether the bucket was empty when an import from this source first used it."""
+        self._withdrawn: list[str] = []
+        self._has_unusable_policy = False
+        """If so, what earlier imports granted may now allow more than the source does."""
+
+    def notes(self) -> list[Note]:
+        """Return the report. Call this last."""
+        for name in self._withdrawn:
+            if self._writer.recorded.get(name) == digest(None):
+                self._notes.add(Kind.WARNING, f"Removed what an earlier import set: {name}.")
+        return self._notes.summary()
+
+    async def before_copy(self, *, versions: bool) -> None:
+        bucket = self._writer.bucket
+        self._is_imported = (
+            self._is_imported
+            or record_of(bucket, self._client.endpoint.url) is not None
+            or await self._is_empty(bucket)
+        )
+        await self._read()
+        await self._save()
+        await self._take(names.ENCRYPTION)
+        if versions and self._wanted.get(names.VERSIONING):
+            self._wanted[names.VERSIONING] = int(Versioning.ENABLED)
+        await self._take(names.VERSIONING)
+        await self._take(names.OBJECT_LOCK)
+        obstacles = [] if self._garage is None else [names.QUOTAS]
+        if not self._writer.has(names.LIFECYCLE, self._wanted.get(names.LIFECYCLE)):
+            obstacles.append(names.LIFECYCLE)
+        self._withdrawn = [name for name in obstacles if await self._writer.withdraw(name)]
+        await self._save()
+
+    async def after_copy(self, *, complete: bool) -> None:
+        """`complete` says that every object of the source is here."""
+        await self._read()  # The copy may have taken days.
+        try:
+            await self._take_remaining(complete)
+        finally:
+            if text := _public_note(self._writer.bucket):
+                self._notes.add(Kind.PUBLIC, text)
+        await self._save()
+
+    async def _take_remaining(self, complete: bool) -> None:
+        permissions = await self._take_from_garage()
+        for name in (names.VERSIONING, names.CORS, names.TAGS, names.OWNERSHIP):
+            await self._take(name)
+        restricted = await self._take_restrictions()
+        await self._grant(names.ACL, None if restricted else _UNRESTRICTED)
+        await self._grant(names.WEBSITE, self._website_refusal() if restricted else _UNRESTRICTED)
+        for name in permissions:
+            await self._grant(name, None if restricted else _UNRESTRICTED)
+        await self._save()
+        await self._take(names.QUOTAS)
+        waits = None if complete else _INCOMPLETE
+        # The default retention must stay within the maximum at each step.
+        limit = self._writer.bucket.documents.get(MAX_RETENTION)
+        rises = limit is not None and (self._wanted.get(names.MAX_RETENTION) or limit) >= limit
+        if rises:
+            await self._take(names.MAX_RETENTION)
+        if self._writer.has(names.OBJECT_LOCK, True):
+            await self._take(names.RETENTION, waits)
+        if not rises:
+            await self._take(names.MAX_RETENTION)
+        versioning = self._wanted.get(names.VERSIONING)
+        if names.VERSIONING not in self._wanted or (
+            versioning and not self._writer.has(names.VERSIONING, versioning)
+        ):
+            waits = "Without the source's versioning, they could delete what the source keeps"
+        await self._take(names.LIFECYCLE, waits)
+
+    async def _is_empty(self, bucket: Bucket) -> bool:
+        counters = await self._access.buckets.counters(bucket.id)
+        return not counters.objects and not counters.total_bytes
+
+    async def _read(self) -> None:
+        self._source = await read_settings(self._client, self._name)
+        self._wanted = convert(self._source, self._notes)
+
+    async def _save(self) -> None:
+        if self._is_imported:
+            await self._writer.save_record()
+
+    async def _take(self, name: str, refusal: str | None = None) -> bool:
+        """Take a setting over, or report why not. Return whether the source's value is in force."""
+        if name not in self._wanted:
+            return False
+        wanted = self._wanted[name]
+        if not self._is_imported and name not in _HARMLESS:
+            refusal = _OWN_OBJECTS
+        if refusal and wanted is not None and not self._writer.has(name, wanted):
+            self._notes.skip(name, refusal)
+            return False
+        return await self._writer.take(name, wanted) or wanted is None
+
+    async def _grant(self, name: str, refusal: str | None) -> None:
+        """Take over a setting that grants access."""
+        if refusal and self._has_unusable_policy and await self._writer.withdraw(name):
+            self._withdrawn.append(name)
+        await self._take(name, refusal)
+
+    async def _take_restrictions(self) -> bool:
+        """Take the public access block and the policy. Return whether all that they forbid at the
+        source is forbidden here."""
+        is_known = names.BLOCK in self._wanted and names.POLICY in self._wanted
+        if not is_known and self._garage is not None and not self._garage.admin.has_policies:
+            return True
+        if not await self._take(names.BLOCK):
+            if self._wanted.get(names.POLICY):
+                self._notes.skip(names.POLICY, "The source's public access block is not in force")
+            return False
+        body = self._wanted.get(names.POLICY)
+        if body is None:
+            return await self._take(names.POLICY)
+        catalog, bucket = self._access.catalog, self._writer.bucket
+        aliases = [name for name, _ in bucket.aliases.items()]
+        aliases += [name.partition(":")[2] for name, _ in bucket.local_aliases.items()]
+        await catalog.fetch_latest()
+        try:
+            policy = usable_policy(body, aliases, self._is_source_key)
+        except MalformedPolicy as error:
+            self._notes.skip(names.POLICY, error.message)
+            self._has_unusable_policy = True
+            earlier = policy_of(bucket)
+            if earlier is not None and not any(each.deny for each in earlier.statements):
+                await self._writer.take(names.POLICY, None)
+            return False
+        for number, reason in policy.left_out:
+            self._notes.skip(f"statement {number} of the policy, which allows access", reason)
+        self._wanted[names.POLICY] = policy.text
+        return await self._take(names.POLICY) or not policy.denies
+
+    def _is_source_key(self, key_id: str) -> bool:
+        conflicts = self._garage is not None and self._garage.is_refused(key_id)
+        return self._access.catalog.key(key_id) is not None and not conflicts
+
+    def _website_refusal(self) -> str | None:
+        """A website here serves every object. At most sources it serves only the public ones."""
+        policy = policy_of(self._writer.bucket)
+        if policy is not None and any(
+            not (each.deny or each.conditions or each.not_resource)
+            and each.everyone
+            and GET_OBJECT in each.actions
+            and "*" in each.objects.texts
+            for each in policy.statements
+        ):
+            return None
+        has_acls = self._wanted.get(names.OWNERSHIP) in (Ownership.WRITER, Ownership.PREFERRED)
+        if self._source.is_garage and not has_acls:
+            return None
+        return "A website here serves every object, and the source's may serve only some"
+
+    async def _take_from_garage(self) -> list[str]:
+        """Add keys and aliases, and return the names of the permissions to take over."""
+        garage = self._garage
+        source = None if garage is None else garage.bucket_named(self._name)
+        if garage is None or source is None:
+            return []
+        info = await garage.admin.bucket(source.id)
+        self._source.is_garage = True
+        self._wanted[names.QUOTAS] = info.quotas
+        self._wanted[names.MAX_RETENTION] = info.max_retention_days
+        if names.WEBSITE not in self._wanted:
+            self._want_website(info)
+        permissions: dict[str, int | None] = dict.fromkeys(
+            name for name in self._writer.recorded if name.startswith(PERMISSIONS)
+        )
+        for key_id, bits in info.permissions.items():
+            if await garage.take_key(key_id):
+                permissions[PERMISSIONS + key_id] = bits or None
+        for key_id in named_keys(self._wanted.get(names.POLICY)):
+            await garage.take_key(key_id)
+        if self._is_imported:
+            await garage.take_aliases(source, self._writer.bucket.id, self._notes)
+        elif len(source.global_aliases) + len(source.local_aliases) > 1:
+            self._notes.skip("other names of the bucket", _OWN_OBJECTS)
+        if self._name not in source.global_aliases:
+            self._notes.add(Kind.WARNING, f"{self._name} is a local name there, and global here.")
+        self._wanted |= permissions
+        return list(permissions)
+
+    def _want_website(self, info: BucketInfo) -> None:
+        document = None
+        if info.website is not None:
+            index, error_document = info.website
+            document = WebsiteDocument(index_document=index, error_document=error_document)
+            try:
+                check_website(document)
+            except GarageLiteError as error:
+                self._notes.skip(names.WEBSITE, error.message)
+                return
+        self._wanted[names.WEBSITE] = document
+
+
+def _public_note(bucket: Bucket) -> str | None:
+    ways = [
+        _PUBLIC_WAYS[kind].format(_named_objects(patterns))
+        for kind, patterns in public_access(bucket).items()
+        if patterns
+    ]
+    if bucket.website.value is not None and not blocks(bucket, Block.POLICY):
+        ways.append("Anyone may read it as a website.")
+    return " ".join(["The bucket is public.", *ways]) if ways else None
+
+
+def _named_objects(patterns: Sequence[str]) -> str:
+    if "*" in patterns:
+        return "all objects"
+    first = ", ".join(f"'{pattern}'" for pattern in patterns[:3])
+    return f"{first} and others" if patterns[3:] else first

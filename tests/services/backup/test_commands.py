@@ -1,0 +1,170 @@
+"""The backup commands against a real node: secrets, the lease, locks and alerts."""
+
+import asyncio
+import json
+import os
+import re
+import stat
+import subprocess
+
+import pytest
+from blake3 import blake3
+
+from garage_lite.cli.local.backup import _showing_progress
+from garage_lite.core.health.backups import Progress
+from garage_lite.services.backup import remote
+from garage_lite.services.backup.format import BackupFailed, block_path
+from garage_lite.services.backup.host import Host
+from garage_lite.web.admin.openapi import document
+from tests.process import PROGRAM
+from tests.release.nodes import request
+from tests.services.backup.machine import command, until
+from tests.services.backup.test_engine import simulated
+from tests.services.backup.world import SimHost
+from tests.web.admin.schema_check import Checker
+from tests.web.certificates import make_certificate
+
+TOKEN = {"Authorization": "Bearer admin-token-of-a-test"}
+
+
+def admin(machine, method, name, body=None):
+    data = None if body is None else json.dumps(body)
+    reply = request(machine.admin_port, method, f"/v2/{name}", TOKEN, data)
+    return reply.status, json.loads(reply.body)
+
+
+def stalled_run(machine, folder):
+    """Start a run, and return once it waits for a pipe that is in the place of a piece."""
+    running = subprocess.Popen(
+        [*PROGRAM, "-c", machine.config, "backup", "create", folder],
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+    assert any("Copying metadata" in line for line in running.stderr)
+    return running
+
+
+def test_a_killed_command_or_node_ends_the_run(machine):
+    folder, snapshot = machine.usb / "backup", machine.directory / "meta/backup-snapshot"
+    machine.cli("backup", "create", str(folder))
+    assert stat.S_IMODE(folder.stat().st_mode) == 0o700
+    machine.call("PUT", "new", bytes(5000))
+    pipe = folder / block_path(blake3(bytes(5000)).digest())
+    pipe.parent.mkdir(parents=True)
+    os.mkfifo(pipe)
+    refused = command("-c", machine.config, "backup", "create", machine.config)
+    assert refused.returncode == 1 and "Not a directory" in refused.stderr
+    with stalled_run(machine, folder) as running:
+        try:
+            assert snapshot.exists()
+            refused = command("backup", "verify", folder)
+            assert refused.returncode == 1 and "in use by another backup" in refused.stderr
+        finally:
+            running.kill()
+    until(lambda: not admin(machine, "GET", "GetBackupStatus")[1]["isRunning"])
+    assert not snapshot.exists()
+    with stalled_run(machine, folder) as running:
+        try:
+            machine.kill()
+            machine.start()
+            writer = os.open(pipe, os.O_RDWR)
+            pipe.unlink()
+            os.close(writer)
+            assert running.wait(60) == 1
+        finally:
+            running.kill()
+    until(lambda: not snapshot.exists())
+    assert "0 objects" in command("backup", "verify", folder, check=True).stdout
+
+
+def test_a_log_shows_the_progress_of_a_short_run(capsys):
+    with _showing_progress(Host()) as report:
+        for done in range(1001):
+            report(Progress("blocks", done, 1000))
+    assert {str(n) for n in range(0, 101, 10)} <= set(
+        re.findall(r"(\d+)%", capsys.readouterr().err)
+    )
+
+
+@simulated
+async def test_a_lease_that_is_not_renewed_ends_the_hold_and_fails_the_run():
+    host = SimHost()
+    async with host.running() as node:
+        server = remote.SourceServer(node.service, host.entropy)
+        leases = node.node.storage.blocks.store.leases
+        session, *_ = await server.handle([None, "open"])
+        await server.handle([session, "begin", "/usb/backup", "/usb"])
+        for _ in range(20):
+            await server.handle([session, "renew"])
+        assert leases.held(bytes(32))
+        with pytest.raises(BackupFailed, match="Another backup"):
+            await server.handle([None, "open"])
+        with pytest.raises(BackupFailed, match="no such file"):
+            await server.handle([session, "read", "../node_key", 0])
+        await asyncio.sleep(remote.LEASE_SECONDS)
+        assert not leases.held(bytes(32))
+        with pytest.raises(BackupFailed, match="no longer holds the blocks"):
+            await server.handle([session, "block", bytes(32)])
+
+
+def test_a_failed_schedule_is_reported_until_a_run_succeeds(machine):
+    folder, checker = machine.usb / "backup", Checker(document())
+
+    def call(method, name, body=None):
+        status, found = admin(machine, method, name, body)
+        assert status == 200, found
+        assert checker.faults(found, {"$ref": "#/components/schemas/BackupStatus"}, name) == []
+        return found
+
+    def metric(name):
+        text = request(machine.admin_port, "GET", "/metrics").body.decode()
+        return float(text.partition(f"\ngarage_lite_backup_{name} ")[2].split()[0])
+
+    assert admin(machine, "POST", remote.OPERATION, [None, "open"])[0] == 404
+    assert admin(machine, "POST", "StartBackup")[0] == 400
+    for body in ({}, {"folder": str(folder)}, {"folder": "/proc/x", "intervalSeconds": 60}):
+        assert admin(machine, "POST", "SetBackupSchedule", body)[0] == 400
+    call("POST", "SetBackupSchedule", {"folder": str(folder), "intervalSeconds": 3600})
+    until(lambda: (found := call("GET", "GetBackupStatus"))["lastGood"] and not found["isRunning"])
+    assert metric("last_success_timestamp_seconds") > 0 == metric("failing")
+    folder.rename(machine.usb / "unplugged")
+    failed = command("-c", machine.config, "backup", "run")
+    assert failed.returncode == 1 and "missing or empty" in failed.stdout
+    assert "scheduled backup of" in command("-c", machine.config, "troubles").stdout
+    assert metric("failing") == 1 and not folder.exists()
+    (machine.usb / "unplugged").rename(folder)
+    assert call("POST", "StartBackup")["isRunning"]
+    until(lambda: call("GET", "GetBackupStatus")["lastError"] is None)
+    assert call("POST", "SetBackupSchedule", {"remove": True})["schedule"] is None
+
+
+def test_secrets_from_files_and_the_environment_come_back(machine, monkeypatch):
+    machine.stop()
+    secrets = machine.directory / "secrets"
+    secrets.mkdir()
+    (secrets / "token").write_text("admin-token-of-a-test\n")
+    (secrets / "token").chmod(0o600)
+    text = machine.config.read_text()
+    secret = re.search(r'rpc_secret = "(.*)"\n', text)
+    text = text.replace(secret[0], "").replace('"admin-token-of-a-test"', f'"{secrets}/token"')
+    certificate, key = make_certificate(secrets, "console")
+    console = f'[console]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n'
+    machine.config.write_text(text.replace("admin_token", "admin_token_file") + console)
+    tls = [path.read_bytes() for path in (certificate, key)]
+    with monkeypatch.context() as environment:
+        environment.setenv("GARAGE_RPC_SECRET", secret[1])
+        environment.setenv("GARAGE_METRICS_TOKEN", "for-metrics")
+        machine.start()
+        machine.cli("backup", "create", str(machine.usb))
+    refused = command("-c", machine.config, "backup", "restore", machine.usb)
+    assert refused.returncode == 1 and "A node is running" in refused.stderr
+    machine.wipe()
+    assert (
+        f"-c {machine.config} server"
+        in command("backup", "restore", machine.usb, check=True).stdout
+    )
+    machine.start()
+    assert [path.read_bytes() for path in (certificate, key)] == tls
+    assert admin(machine, "GET", "ListBuckets")[0] == 200
+    assert request(machine.admin_port, "GET", "/metrics").status == 403
+    assert "photos" in machine.cli("bucket", "list")

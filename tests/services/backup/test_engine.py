@@ -1,0 +1,639 @@
+"""Backup, verification and restore of a node on a simulated disk."""
+
+import asyncio
+import errno
+import functools
+
+import pytest
+from blake3 import blake3
+
+from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.errors import DataDirError, InvalidArgument
+from garage_lite.core.health.losses import LossKind
+from garage_lite.core.layout.roles import NodeRole
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.tasks import in_background
+from garage_lite.core.workers.block import snapshot_hold
+from garage_lite.server.doctor import OfflineNode, examine_node
+from garage_lite.services.backup import create as create_module
+from garage_lite.services.backup import source as source_module
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.folder import Folder, describe
+from garage_lite.services.backup.format import INDEX, INDEX_COPY, BackupFailed, block_path
+from garage_lite.services.backup.history import UNREADABLE_ADVICE
+from garage_lite.services.backup.source import stopped_node
+from tests.core.store.world import Bytes
+from tests.services.backup.world import (
+    BLOCK_BYTES,
+    CONFIG,
+    CONFIG_FILE,
+    FOLDER,
+    SimHost,
+    content,
+    ignore,
+)
+from tests.sim.harness.loop import run
+
+OBJECTS = {"a": content(1), "b": content(2), "small": b"inline", "text": b"ab" * BLOCK_BYTES}
+HOUR = 3600
+PAST_DELETION = 700
+"""Seconds after which a block that nothing holds has been deleted."""
+
+
+def simulated(test):
+    """Run a coroutine test in virtual time."""
+
+    @functools.wraps(test)
+    def wrapper(*arguments, **named):
+        run(test(*arguments, **named))
+
+    return wrapper
+
+
+def first_block(data):
+    return blake3(data[:BLOCK_BYTES]).digest()
+
+
+def piece_of(data):
+    return f"{FOLDER}/{block_path(first_block(data))}"
+
+
+async def backed_up():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(**OBJECTS)
+        await node.back_up()
+    return host
+
+
+async def restored(host, **options):
+    other = host.new_machine()
+    await other.restore(**options)
+    return await other.objects()
+
+
+def doctor(host):
+    config = host.config()
+    node = OfflineNode(host.files, host.clock, host.entropy, config.metadata_dir, config.data_dir)
+    return examine_node(node, False).findings
+
+
+@simulated
+async def test_a_restored_node_has_its_objects_key_and_settings():
+    host = await backed_up()
+    other = host.new_machine()
+    await other.restore()
+    assert doctor(other).sound
+    assert await other.objects() == OBJECTS
+    for path in (CONFIG_FILE, "/node/meta/node_key", "/node/meta/node_key.pub"):
+        assert other.read(path) == host.read(path)
+    found = describe(other.files, FOLDER)
+    assert (found.summary.objects, found.summary.hostname) == (4, "attic")
+    assert found.node == host.read("/node/meta/node_key.pub").hex()
+    assert not host.files.exists("/node/meta/backup-snapshot")
+
+
+@simulated
+async def test_a_second_run_copies_and_removes_only_what_changed(monkeypatch):
+    monkeypatch.setattr(source_module, "PAGE_BLOCKS", 2)
+    monkeypatch.setattr(create_module, "_LIST_PIECE_BYTES", 100)
+    host = await backed_up()
+    host.write(f"{FOLDER}/blocks/00/notes.txt", b"not ours")
+    async with host.running() as node:
+        await node.put(a=content(3))
+        await node.delete("b")
+        await asyncio.sleep(PAST_DELETION)
+        opened = []
+        host.files.fail_if(lambda call, path: opened.append(path) if call == "open" else 0)
+        created = await node.back_up()
+    assert (created.copied_blocks, created.generation.summary.blocks) == (2, 3)
+    assert piece_of(OBJECTS["text"]) not in opened and opened
+    assert len(host.contents(f"{FOLDER}/blocks")) == 3 + 1
+    assert len(host.contents(f"{FOLDER}/metadata")) == len(
+        set(created.generation.metadata_pieces())
+    )
+    assert await restored(host) == {"a": content(3), "small": b"inline", "text": OBJECTS["text"]}
+
+
+@simulated
+async def test_a_node_that_went_back_in_time_reuses_file_numbers_safely():
+    host = await backed_up()
+    twin = host.new_machine()
+    await twin.restore()
+    async with host.running() as node:
+        await node.put(x=b"1111")
+        await node.node.metadata.flush()
+        await node.back_up()
+    for path in twin.contents("/usb"):
+        twin.files.remove(path)
+    for path, data in host.contents("/usb").items():
+        twin.write(path, data)
+    async with twin.running() as node:
+        await node.put(x=b"2222")
+        await node.node.metadata.flush()
+        assert "holds a newer backup" in (await node.back_up()).generation.problems[0]
+        await node.node.background.losses.accept(set(LossKind))
+        await node.back_up()
+    assert await restored(twin) == {**OBJECTS, "x": b"2222"}
+
+
+@simulated
+async def test_blocks_are_held_for_as_long_as_the_run_takes():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(**OBJECTS)
+        async with node.service.source() as source:
+            read = source.read
+
+            async def slow_read(name, offset):
+                source.read = read
+                await node.put(a=content(3))
+                await node.delete("b")
+                await asyncio.sleep(PAST_DELETION)
+                return await read(name, offset)
+
+            source.read = slow_read
+            await create(host, source, FOLDER, ignore)
+        await asyncio.sleep(PAST_DELETION)
+        assert not node.node.storage.blocks.store.files.has(first_block(OBJECTS["b"]))
+    assert await restored(host) == OBJECTS
+
+
+@simulated
+async def test_an_unfinished_write_may_lack_its_blocks():
+    class Stalled(Bytes):
+        async def read(self):
+            return await super().read() or await asyncio.Event().wait()
+
+    host = SimHost()
+    async with host.running() as node:
+        request = PutRequest(await node.bucket(), b"k", Stalled(content(5, 3)))
+        async with in_background(node.node.objects.put(request)):
+            await asyncio.sleep(10)  # until the rows of the blocks so far are committed
+            files = node.node.storage.blocks.store.files
+            assert files.has(first_block(content(5)))
+            await files.delete(first_block(content(5)))
+            assert (await node.back_up()).generation.is_complete
+    assert await restored(host) == {}
+
+
+@simulated
+async def test_lost_blocks_are_named_and_displace_nothing():
+    host = await backed_up()
+    async with host.running() as node:
+        await node.put(a=content(3))
+        for data in (content(3), OBJECTS["b"]):
+            await node.node.storage.blocks.store.files.delete(first_block(data))
+        good = node.service.record.last_good
+        for _ in range(2):
+            created = await node.back_up(check_all=True)
+        assert node.service.record.last_good == good
+        assert created.generation.problems == [
+            "Blocks that the node has lost: 1",
+            "Incomplete object: photos/a",
+            UNREADABLE_ADVICE,
+        ]
+        with pytest.raises(BackupFailed, match=r"incomplete.*--partial.*--last-complete"):
+            await restored(host)
+        assert await restored(host, last_complete=True) == OBJECTS
+        other = host.new_machine()
+        assert (await other.restore(partial=True)).missing_blocks == 1
+        assert [f.where for f in doctor(other).reported if f.check == "block"] == ["photos/a"]
+        await node.put(a=content(4))
+        await asyncio.sleep(PAST_DELETION)
+        assert len((await node.back_up()).index.generations) == 1
+    assert await restored(host) == {**OBJECTS, "a": content(4)}
+
+
+@simulated
+async def test_damaged_metadata_does_not_displace_a_complete_backup():
+    host = await backed_up()
+    async with host.running() as node:
+        await node.node.metadata.flush()
+        segment = next(path for path in host.files.paths() if "/segment-" in path)
+        host.files.remove(segment.replace("/segment-", "/parity-"))
+        host.files.rot(segment, 20)
+        created = await node.back_up()
+    assert "metadata is damaged" in created.generation.problems[0]
+    assert await restored(host, last_complete=True) == OBJECTS
+
+
+@simulated
+async def test_metadata_that_parity_restores_gives_a_complete_backup():
+    host = await backed_up()
+    async with host.running() as node:
+        await node.node.metadata.flush()
+        host.files.rot(next(path for path in host.files.paths() if "/segment-" in path), 20)
+        created = await node.back_up()
+        assert node.node.metadata.status().repairs == 1
+    assert not created.generation.problems
+    assert await restored(host) == OBJECTS
+
+
+@pytest.mark.parametrize("harm", ["flip", "truncate", "remove", "bad sector"])
+@simulated
+async def test_damage_to_any_file_is_found_and_repaired(harm):
+    host = await backed_up()
+    for place in range(len(host.contents(FOLDER))):
+        async with host.running() as node:
+            await node.back_up()
+            paths = sorted(host.contents(FOLDER))
+            path = paths[place % len(paths)]
+            if harm == "flip":
+                host.files.rot(path, host.files.file_size(path) // 2)
+            elif harm == "truncate":
+                host.write(path, host.read(path)[:-1])
+            elif harm == "remove":
+                host.files.remove(path)
+            else:
+                host.files.spoil(path, 0)
+            damage = (await host.verify()).damage
+            assert damage.count == 1 and damage.named[0].startswith(path.removeprefix(f"{FOLDER}/"))
+            await node.back_up()
+        assert (await host.verify()).damage.count == 0
+        assert not describe(host.files, FOLDER).damage_found
+
+
+@simulated
+async def test_a_damaged_backup_changes_nothing_unless_a_partial_restore_is_wanted():
+    other = (await backed_up()).new_machine()
+    other.files.rot(piece_of(OBJECTS["a"]), 100)
+    before = other.contents()
+    with pytest.raises(BackupFailed, match=r"is damaged.*--partial"):
+        await other.restore()
+    assert other.contents() == before and not other.files.exists("/node")
+    assert (await other.restore(partial=True)).missing_blocks == 1
+    other = other.new_machine()
+    other.files.remove(next(iter(other.contents(f"{FOLDER}/metadata"))))
+    with pytest.raises(BackupFailed, match="can't be restored: metadata/"):
+        await other.restore(partial=True)
+
+
+@simulated
+async def test_one_copy_of_the_index_is_enough_and_a_run_rebuilds_both():
+    host = await backed_up()
+    host.write(f"{FOLDER}/{INDEX}", b"")
+    assert await restored(host) == OBJECTS
+    host.write(f"{FOLDER}/{INDEX_COPY}", host.read(f"{FOLDER}/{INDEX_COPY}")[:300])
+    with pytest.raises(BackupFailed, match="both copies of its index"):
+        await restored(host)
+    async with host.running() as node:
+        assert (await node.back_up()).copied_blocks == 0
+    assert await restored(host) == OBJECTS
+
+
+@simulated
+async def test_bad_folders_are_refused_and_left_unchanged():
+    host = await backed_up()
+    index = host.read(f"{FOLDER}/{INDEX}")
+    host.write(f"/usb/newer/{INDEX}", index.replace(b"format 1", b"format 2"))
+    host.write(f"/usb/garbled/{INDEX}", bytes(100))
+    host.write("/usb/foreign/letter.txt", b"Dear")
+    other = host.new_machine()
+    before = other.contents("/usb")
+    async with other.running() as node:
+        for path, message in {
+            FOLDER: "backup of another node",
+            "/usb/newer": "newer version",
+            "/usb/garbled": "damaged or missing",
+            "/usb/foreign": "not empty",
+            "/mnt/usb/backup": "/mnt/usb does not exist",
+            "/node/data/backup": "inside the node's directory",
+        }.items():
+            with pytest.raises(BackupFailed, match=message):
+                await node.back_up(path=path)
+    for path, message in {
+        "/usb/newer": "newer version",
+        "/usb/foreign": "not a Garage Lite backup",
+        "/usb/none": "does not exist",
+    }.items():
+        with pytest.raises(BackupFailed, match=message):
+            describe(other.files, path)
+    assert other.contents("/usb") == before
+
+
+@simulated
+async def test_parents_are_created_unless_they_may_be_a_missing_disk():
+    host = SimHost()
+    host.write("/media/ann/other/letter.txt", b"Dear")
+    for name in ("._.DS_Store", ".TemporaryItems/x", "desktop.ini"):
+        host.write(f"/usb/shared/{name}", b"")
+    async with host.running() as node:
+        for path in ("/usb/backups/attic/monday", "/usb/shared"):
+            assert (await node.back_up(path=path)).generation.is_complete
+        host.files.rename("/usb/backups", "/usb/moved")
+        for path in ("/usb/backups/attic/monday", "/media/ann/stick/backup"):
+            with pytest.raises(BackupFailed, match="does not exist"):
+                await node.back_up(path=path)
+            assert (await node.back_up(path=path, force=True)).generation.is_complete
+
+
+@simulated
+async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
+    host = await backed_up()
+    other = host.new_machine()
+    other.write("/node/meta/node_key", host.read("/node/meta/node_key"))
+    async with other.running() as node:
+        with pytest.raises(BackupFailed, match="before this node lost its metadata"):
+            await node.back_up()
+
+
+@pytest.mark.parametrize("failure", [errno.ENOSPC, errno.EIO])
+@simulated
+async def test_a_failed_write_keeps_the_previous_backup_and_the_next_run_continues(failure):
+    host = await backed_up()
+    written = []
+
+    def fill_up(call, path):
+        if call == "write" and path.startswith(f"{FOLDER}/blocks"):
+            written.append(path)
+            return failure * (len(written) > 6)
+        return 0
+
+    async with host.running() as node:
+        await node.put(c=content(3, 10))
+        host.files.fail_if(fill_up)
+        with pytest.raises(
+            BackupFailed, match="is full" if failure == errno.ENOSPC else "Can't use"
+        ):
+            await node.back_up()
+        host.files.fail_if(None)
+        assert not [path for path in host.contents(FOLDER) if path.endswith(".new")]
+        assert await restored(host) == OBJECTS
+        # A full disk gets its space back. After another failure, the copied blocks are kept.
+        assert (await node.back_up()).copied_blocks == (10 if failure == errno.ENOSPC else 4)
+
+
+@pytest.mark.parametrize("phase", ["snapshot", "metadata", "blocks"])
+@simulated
+async def test_nothing_is_written_into_the_mount_point_of_an_unplugged_disk(phase):
+    host = await backed_up()
+
+    def unplug(progress):
+        if progress.phase == phase and host.is_mounted:
+            host.unplug()
+
+    async with host.running() as node:
+        await node.put(c=content(3))
+        with pytest.raises(BackupFailed, match="unplugged"):
+            await node.back_up(unplug)
+        with pytest.raises(BackupFailed, match="not mounted at /usb"):
+            await node.back_up()
+        assert host.files.names("/usb") == []
+        host.plug_in()
+        assert await restored(host) == OBJECTS
+        host.unplug()
+        assert (await node.back_up(force=True)).generation.is_complete
+
+
+@simulated
+async def test_a_member_of_a_cluster_is_refused():
+    async with SimHost().running() as node:
+        await node.node.layout.stage({b"o" * 32: NodeRole("far", 1 << 30, ())})
+        await node.node.layout.apply(2)
+        with pytest.raises(BackupFailed, match="member of a cluster"):
+            await node.back_up()
+        with pytest.raises(InvalidArgument, match="member of a cluster"):
+            await node.service.set_schedule(FOLDER, HOUR, False)
+        assert node.host.files.names("/usb") == []
+
+
+@simulated
+async def test_a_stopped_node_is_backed_up_without_being_changed():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(**OBJECTS)
+    before = host.contents("/node")
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        await create(host, source, FOLDER, ignore)
+    assert before.items() <= host.contents("/node").items()
+    assert await restored(host) == OBJECTS
+    host.unplug()
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        with pytest.raises(BackupFailed, match="not mounted"):
+            await create(host, source, FOLDER, ignore)
+
+
+@simulated
+async def test_a_restore_replaces_an_unused_node_but_never_data():
+    host = await backed_up()
+    before = host.contents()
+    with pytest.raises(BackupFailed, match=r"mv /node/meta /node/meta\.old; mv /node/data"):
+        await host.restore()
+    assert host.contents() == before
+    host.files.rename("/node/meta", "/node/meta.old")
+    with pytest.raises(BackupFailed, match="/node/data already holds data"):
+        await host.restore()
+    other = host.new_machine()
+    async with other.running():
+        pass
+    await other.restore()
+    assert await other.objects() == OBJECTS
+
+
+@simulated
+async def test_a_restore_that_is_not_allowed_or_does_not_fit_changes_nothing():
+    other = (await backed_up()).new_machine()
+    other.files.make_directory("/usr")
+    with pytest.raises(BackupFailed, match="needs to write to /usr/garage/meta"):
+        await other.restore(into="/usr/garage")
+    other.files.capacity = other.files.used_bytes() + BLOCK_BYTES
+    with pytest.raises(BackupFailed, match="is free"):
+        await other.restore()
+    assert not other.files.exists("/node")
+
+
+@simulated
+async def test_a_node_moves_between_one_and_several_data_directories():
+    other = (await backed_up()).new_machine()
+    several = """[{ path = "/d1", capacity = "1G" }, { path = "/d2", capacity = "1G" },
+        { path = "/old", read_only = true }]"""
+    other.write(CONFIG_FILE, CONFIG.replace('"/node/data"', several).encode())
+    await other.restore()
+    async with other.running() as node:
+        assert await node.objects() == OBJECTS
+        await node.back_up()
+    assert list(other.contents("/old")) == [f"/old/{MARKER_NAME}"]
+    assert await restored(other) == OBJECTS
+    third = other.new_machine()
+    await third.restore(into='/srv/my "garage"')
+    assert [each.path for each in third.config().data_dir] == ['/srv/my "garage"/data']
+    assert await third.objects() == OBJECTS
+
+
+# --- the schedule
+
+
+@simulated
+async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
+    host = SimHost()
+
+    def now_ms():
+        return host.clock.now_us() // 1000
+
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.put(a=content(1))
+        for path, interval_s in (("usb", HOUR), ("/usb/../x", HOUR), (FOLDER, 59), ("/node", HOUR)):
+            with pytest.raises(InvalidArgument):
+                await node.service.set_schedule(path, interval_s, False)
+        await node.service.set_schedule(f"{FOLDER}/", 600, False)
+        await asyncio.sleep(60)
+        assert node.service.record.last_good.objects == 1
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.put(b=content(2))
+        await asyncio.sleep(60)
+        assert node.service.record.last_good.objects == 1
+        await asyncio.sleep(600)
+        assert node.service.record.last_good.objects == 2
+        host.unplug()
+        await asyncio.sleep(600)
+        assert "missing or empty" in node.service.record.failure.message
+        assert not node.service.record.is_overdue(now_ms())
+        await asyncio.sleep(600)
+        assert node.service.record.is_overdue(now_ms())
+        assert host.files.names("/usb") == []
+        host.plug_in()
+        node.service.run_now()
+        await asyncio.sleep(5)
+        assert node.service.record.failure is None
+        assert not node.service.record.is_overdue(now_ms())
+        await node.service.clear_schedule()
+        assert not node.service.record.is_due(now_ms() + 10**9)
+
+
+@simulated
+async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_backup():
+    host = SimHost()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.put(a=content(1))
+        await node.service.set_schedule("/usb/hourly", HOUR, False)
+        await asyncio.sleep(60)
+        await node.back_up()
+        await node.put(b=content(2))
+        await asyncio.sleep(HOUR)
+    other = host.new_machine()
+    await other.restore()
+    (newer,) = Folder(other.files, "/usb/hourly").finished_index().generations
+    blocks = other.contents("/usb/hourly/blocks")
+    async with other.running() as node, in_background(node.service.run_schedule()):
+        await node.back_up()
+        await asyncio.sleep(60)
+        assert "holds a newer backup" in node.service.record.failure.message
+        await node.service.set_schedule("/usb/hourly", HOUR, False)
+        await asyncio.sleep(2 * HOUR)
+        assert Folder(other.files, "/usb/hourly").finished_index().generations[1] == newer
+        assert other.contents("/usb/hourly/blocks") == blocks
+        await node.node.background.losses.accept(set(LossKind))
+        await asyncio.sleep(HOUR)
+        (only,) = Folder(other.files, "/usb/hourly").finished_index().generations
+        assert only.is_complete and only.summary.objects == 1
+
+
+@simulated
+async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_new_disk():
+    host = SimHost()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, HOUR, False)
+        await asyncio.sleep(60)
+    other = host.new_machine()
+    await other.restore()
+    async with other.running() as node:
+        await node.put(a=content(1))
+        async with in_background(node.service.run_schedule()):
+            await asyncio.sleep(60)
+            assert describe(other.files, FOLDER).summary.objects == 1
+            other.files.rename(FOLDER, "/usb/old")
+            await node.service.set_schedule(FOLDER, HOUR, False)
+            await asyncio.sleep(60)
+            assert describe(other.files, FOLDER).summary.objects == 1
+
+
+@simulated
+async def test_a_disk_is_noticed_that_returns_at_once_or_while_the_node_is_off():
+    host = SimHost()
+
+    async def fail_without_disk(service):
+        host.unplug()
+        service.run_now()
+        await asyncio.sleep(1)
+        assert service.record.failure is not None
+
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, HOUR, False)
+        await asyncio.sleep(60)
+        await fail_without_disk(node.service)
+        host.plug_in()
+        await asyncio.sleep(15)
+        assert node.service.record.failure is None
+        await fail_without_disk(node.service)
+    host.plug_in()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await asyncio.sleep(15)
+        assert node.service.record.failure is None
+
+
+# --- a snapshot and a copy of the data directory
+
+
+async def copied_by_hand(host, other):
+    async with host.running() as node:
+        await node.put(**OBJECTS)
+        snapshot = await node.node.metadata.snapshot("now")
+    for path in other.contents("/node/meta/metalog"):
+        other.files.remove(path)
+    other.write(CONFIG_FILE, CONFIG.encode())
+    for path, data in host.contents(snapshot).items():
+        other.write(path.replace(snapshot, "/node/meta/metalog"), data)
+    for path, data in host.contents("/node/data").items():
+        if not other.files.exists(path):
+            other.write(path, data)
+
+
+@pytest.mark.parametrize("started_empty", [False, True])
+@simulated
+async def test_a_single_node_takes_over_a_snapshot_under_a_new_key(started_empty):
+    host, other = SimHost(), SimHost(seed=1)
+    if started_empty:
+        async with other.running():
+            pass
+    await copied_by_hand(host, other)
+    findings = doctor(other)
+    assert findings.sound, findings.reported
+    assert ("node key", "note") in findings.counts
+    async with other.running() as node:
+        assert await node.objects() == OBJECTS
+        await node.put(new=content(9))
+        assert node.node.layout.history.nodes() == (node.node.key.node,)
+    assert ("node key", "note") not in doctor(other).counts
+    assert await other.objects() == {**OBJECTS, "new": content(9)}
+
+
+@simulated
+async def test_the_metadata_of_a_cluster_member_is_refused_under_a_new_key():
+    host = SimHost()
+    async with host.running() as node:
+        await node.node.layout.stage({b"o" * 32: NodeRole("far", 1 << 30, ())})
+        await node.node.layout.apply(2)
+    host.files.remove("/node/meta/node_key")
+    with pytest.raises(DataDirError, match="restore the node_key"):
+        await host.objects()
+    assert ("node key", "damage") in doctor(host).counts
+
+
+@pytest.mark.parametrize("end", ["time", "full disk"])
+@simulated
+async def test_a_snapshot_holds_blocks_across_a_restart(end, monkeypatch):
+    monkeypatch.setattr(snapshot_hold, "_HOUR_US", 1000 * 10**6 // snapshot_hold.HOLD_HOURS)
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(a=content(1))
+        await node.node.background.snapshot_hold.begin()
+        await node.delete("a")
+    async with host.running() as node:
+        files = node.node.storage.blocks.store.files
+        await asyncio.sleep(PAST_DELETION)
+        assert files.has(first_block(content(1)))
+        if end == "full disk":
+            host.files.capacity = host.files.used_bytes() + (1 << 20)
+        await asyncio.sleep(PAST_DELETION if end == "time" else 250)
+        assert not files.has(first_block(content(1)))

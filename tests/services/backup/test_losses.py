@@ -1,0 +1,271 @@
+"""The last complete backup outlasts every loss of the node, until the owner accepts that loss."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
+from garage_lite.core.tasks import in_background
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.folder import Folder
+from garage_lite.services.backup.format import BackupFailed, Index, block_path, metadata_path
+from garage_lite.services.backup.history import HISTORY, UNREADABLE_ADVICE
+from garage_lite.services.backup.restore import restore
+from garage_lite.services.backup.source import stopped_node
+from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
+from tests.services.backup.test_engine import OBJECTS, backed_up, first_block, restored, simulated
+from tests.services.backup.world import (
+    CONFIG_FILE,
+    FOLDER,
+    LOG_FILE_BYTES,
+    SimHost,
+    content,
+    ignore,
+)
+
+NEW = {"new": content(9)}
+either_state = pytest.mark.parametrize("is_running", [True, False], ids=["running", "stopped"])
+
+
+async def back_up(host, is_running, path=FOLDER):
+    await asyncio.sleep(1)
+    if is_running:
+        async with host.running() as node:
+            return await node.back_up(path=path)
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        return await create(host, source, path, ignore)
+
+
+async def put(host, **objects):
+    async with host.running() as node:
+        await node.put(**objects)
+
+
+async def accept(host):
+    async with host.running() as node:
+        assert await node.node.background.losses.accept(set(LossKind))
+
+
+async def lose_an_object(host, kind=LossKind.ROWS_LOST):
+    async with host.running() as node:
+        await node.delete("b")
+        await node.node.losses.record(Loss(kind, 1, ("a detail",), is_final=True))
+
+
+async def check_kept_until_accepted(host, is_running, expected):
+    await put(host, **NEW)
+    for _ in range(2):
+        (problem,) = (await back_up(host, is_running)).generation.problems
+        assert "garage-lite loss accept" in problem
+        assert (await host.verify()).problems == [problem]
+        assert await restored(host, last_complete=True) == expected
+    current = await host.objects()
+    assert await restored(host, partial=True) == current and "new" in current
+    await accept(host)
+    assert len((await back_up(host, is_running)).index.generations) == 1
+    assert await restored(host) == current
+
+
+@either_state
+@pytest.mark.parametrize("kind", [LossKind.ROWS_LOST, LossKind.DAMAGED_WAL])
+@simulated
+async def test_a_recorded_loss(kind, is_running):
+    host = await backed_up()
+    await lose_an_object(host, kind)
+    await check_kept_until_accepted(host, is_running, OBJECTS)
+
+
+@simulated
+async def test_a_repair_without_loss_holds_nothing_back():
+    host = await backed_up()
+    await lose_an_object(host, LossKind.REPAIRED)
+    assert (await back_up(host, True)).generation.is_complete
+
+
+async def gone_back_to_a_snapshot():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(a=OBJECTS["a"])
+        snapshot = host.contents(await node.node.metadata.snapshot("earlier", "/node"))
+        await node.put(**{key: body for key, body in OBJECTS.items() if key != "a"})
+        await node.back_up()
+    for path in host.contents("/node/meta/metalog"):
+        host.files.remove(path)
+    for path, data in snapshot.items():
+        host.write(f"/node/meta/metalog/{path.rpartition('/')[2]}", data)
+    return host
+
+
+@either_state
+@simulated
+async def test_an_older_snapshot(is_running):
+    host = await gone_back_to_a_snapshot()
+    assert not (await back_up(host, is_running, "/usb/other")).generation.is_complete
+    assert not (await back_up(host, is_running)).generation.is_complete
+    await check_kept_until_accepted(host, is_running, OBJECTS)
+
+
+@simulated
+async def test_a_loss_that_is_accepted_before_the_next_run_is_not_raised_again():
+    host = await gone_back_to_a_snapshot()
+    await accept(host)
+    assert (await back_up(host, True)).generation.is_complete
+
+
+@either_state
+@simulated
+async def test_an_older_backup_although_the_node_has_written_much_since(is_running):
+    host = await backed_up()
+    await put(host, later=content(5))
+    await back_up(host, is_running, "/usb/newer")
+    other = host.new_machine()
+    await other.restore()
+    await put(other, **{f"filler{number}": b"x" for number in range(50)})
+    assert (await back_up(other, is_running)).generation.is_complete
+    for path in other.contents(FOLDER):
+        other.files.remove(path)
+    for path, data in other.contents("/usb/newer").items():
+        other.write(path.replace("/usb/newer", FOLDER), data)
+    await check_kept_until_accepted(other, is_running, {**OBJECTS, "later": content(5)})
+
+
+@simulated
+async def test_restoring_the_incomplete_backup_brings_its_loss_along():
+    host = await backed_up()
+    await lose_an_object(host)
+    await back_up(host, True)
+    other = host.new_machine()
+    await other.restore(partial=True)
+    await check_kept_until_accepted(other, True, OBJECTS)
+
+
+@simulated
+async def test_restoring_the_complete_backup_does_not_cost_the_newer_incomplete_one():
+    host = await backed_up()
+    await lose_an_object(host)
+    await put(host, **NEW)
+    await back_up(host, True)
+    other = host.new_machine()
+    await other.restore(last_complete=True)
+    before = other.contents(FOLDER)
+    for is_running in (False, True):
+        with pytest.raises(BackupFailed, match=r"left unchanged.*loss accept"):
+            await back_up(other, is_running)
+    assert other.contents(FOLDER) == before
+    await accept(other)
+    assert (await back_up(other, True)).generation.is_complete
+
+
+@simulated
+async def test_a_complete_backup_that_cannot_be_read_for_a_while_is_kept():
+    host = await backed_up()
+    (complete,) = Folder(host.files, FOLDER).finished_index().generations
+    piece = f"{FOLDER}/{metadata_path(complete.block_list[0])}"
+    await lose_an_object(host)
+    await put(host, **NEW)
+    host.files.rename(piece, "/usb/unreadable")
+    await back_up(host, True)
+    host.files.rename("/usb/unreadable", piece)
+    assert await restored(host, last_complete=True) == OBJECTS
+
+
+@simulated
+async def test_an_object_without_its_block_references_makes_the_backup_incomplete():
+    host = await backed_up()
+    async with host.running() as node:
+        references = block_refs_prefix(first_block(OBJECTS["b"]))
+        await node.node.metadata.drop_range(references, after_prefix(references))
+        created = await node.back_up()
+    assert created.generation.problems[0].startswith("Incomplete object: photos/b ")
+    assert await restored(host, last_complete=True) == OBJECTS
+
+    # Release ee5fa55e recorded such a backup as complete.
+    settings = {key: each for key, each in created.generation.settings.items() if key != HISTORY}
+    unchecked = replace(created.generation, settings=settings, problems=[])
+    Folder(host.files, FOLDER).write_index(Index(created.index.owner, (unchecked,)))
+    before = host.files.paths()
+    assert (await host.verify()).problems == created.generation.problems
+    assert host.files.paths() == before
+
+
+@simulated
+async def test_blocks_are_read_in_the_order_of_their_pack():
+    host, bodies, asked = SimHost(), [content(seed, 1) for seed in range(40)], []
+    async with host.running() as node:
+        for number, body in enumerate(bodies):
+            await node.put(**{str(number): body})
+        async with node.service.source() as source:
+            read = source.block
+            source.block = lambda block: asked.append(block) or read(block)
+            await create(host, source, FOLDER, ignore)
+    written = [first_block(body) for body in bodies]
+    # The four readers start in order, but may overtake each other.
+    assert all(abs(written.index(block) - at) < 4 for at, block in enumerate(asked))
+    assert sorted(asked) == sorted(written)
+
+
+@pytest.mark.parametrize("remedy", ["upload", "delete"])
+@simulated
+async def test_an_unreadable_object_is_named_with_a_remedy_that_works(remedy):
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(small=b"inline")
+        await node.back_up()
+        rows = in_bucket(Table.INLINE, (await node.bucket()).id)
+        await node.node.metadata.drop_range(rows, after_prefix(rows))
+        assert (await node.back_up()).generation.problems == [
+            "Incomplete object: photos/small (its content is missing)",
+            UNREADABLE_ADVICE,
+        ]
+        await (node.put(small=b"inline") if remedy == "upload" else node.delete("small"))
+        assert len((await node.back_up()).index.generations) == 1
+
+
+@pytest.mark.parametrize("is_appliance", [False, True])
+@simulated
+async def test_a_rescue_copy_changes_nothing_of_the_node_that_is_set_up(is_appliance):
+    host = SimHost()
+    if is_appliance:
+        host.write(f"/node/meta/{SETUP_NAME}", b"{}")
+        host.write(f"/node/{SETUP_NAME}", b"{}")
+    await put(host, **OBJECTS)
+    await back_up(host, True)
+    before = host.contents()
+    wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
+    done = await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    assert done.plan.start_command == "garage-lite -c /rescue/garage.toml server"
+    assert host.contents() == before | host.contents("/rescue")
+    with pytest.raises(BackupFailed, match="already hold"):
+        await restore(host, FOLDER, wanted, ignore)
+
+
+@simulated
+async def test_the_node_reports_damage_that_the_command_has_found():
+    host = await backed_up()
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, 86_400, False)
+        await asyncio.sleep(60)
+        host.write(f"{FOLDER}/{block_path(first_block(OBJECTS['b']))}", b"damaged")
+        assert (await host.verify()).damage.count == 1
+        await asyncio.sleep(11)
+        assert "found damage" in node.service.record.failure.message
+        await asyncio.sleep(3700)
+        assert node.service.record.failure is None
+        assert (await host.verify()).damage.count == 0
+
+
+@simulated
+async def test_a_lost_node_key_is_named_and_comes_back_from_the_backup():
+    host = await backed_up()
+    host.files.remove("/node/meta/node_key")
+    with pytest.raises(BackupFailed, match="node_key was lost or replaced"):
+        await back_up(host, True)
+    wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
+    await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    for name in ("node_key", "node_key.pub"):
+        host.write(f"/node/meta/{name}", host.read(f"/rescue/meta/{name}"))
+    assert (await back_up(host, True)).generation.is_complete
+    assert await host.objects() == OBJECTS
