@@ -131,11 +131,11 @@ class Node:
     tables: TableCoordinator
     state: NodeState
     storage: Storage
-    background: Workers
+    workers: Workers
     lifecycle: LifecycleWorker
     layout: ClusterLayout
     features: FeatureGate
-    directory: CatalogCache
+    catalog: CatalogCache
     objects: Objects
     uploads: Uploads
     copies: Copies
@@ -164,7 +164,7 @@ async def running_node(
     clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
         metadata, replica, state, marks = await _open_store(stop, config, platform, log_file_bytes)
-        losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_us() // 1000)
+        losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_ms())
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
         await _claim_metadata(replica, state, key, config.metadata_dir, clock)
@@ -229,24 +229,22 @@ async def _start_services(
     hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
     budget = MemoryBudget(config.block_ram_buffer_max)
     options = _store_options(config)
-    directory = await CatalogCache.load(tables)
-    keyring = _start_keyring(stop, config, platform, directory, sync, features)
+    catalog = await CatalogCache.load(tables)
+    keyring = _start_keyring(stop, config, platform, catalog, sync, features)
     storage = Storage(
         tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
     )
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
-    background = _background(config, platform, storage, sync, state, losses, marks)
+    workers = _workers(config, platform, storage, sync, state, losses, marks)
     replicas = BucketFlush(sync, features)
     await sync.start()
     await _start_losses(stop, config, platform, losses, marks, blocks.store.files)
-    lifecycle = _add_timed_workers(
-        background, config, platform, metadata, storage, directory, state
-    )
-    stop.push_async_callback(background.stop)
-    background.start()
+    lifecycle = _add_timed_workers(workers, config, platform, metadata, storage, catalog, state)
+    stop.push_async_callback(workers.stop)
+    workers.start()
     if isinstance(peers, Mesh):
-        peers.set_rate_limit(background.peer_rate)
+        peers.set_rate_limit(workers.peer_rate)
     await _start_peering(stop, peers, state, gossip, sync)
     return Node(
         config=config,
@@ -258,17 +256,17 @@ async def _start_services(
         tables=tables,
         state=state,
         storage=storage,
-        background=background,
+        workers=workers,
         lifecycle=lifecycle,
         layout=layout,
         features=features,
-        directory=directory,
+        catalog=catalog,
         objects=objects,
         uploads=uploads,
         copies=Copies(storage, objects, uploads),
         listing=Listing(tables),
-        buckets=_buckets(config, storage, directory, k2v, replicas, features),
-        keys=AccessKeys(tables, directory, clock, entropy),
+        buckets=_buckets(config, storage, catalog, k2v, replicas, features),
+        keys=AccessKeys(tables, catalog, clock, entropy),
         k2v=k2v,
     )
 
@@ -276,7 +274,7 @@ async def _start_services(
 def _buckets(
     config: Config,
     storage: Storage,
-    directory: CatalogCache,
+    catalog: CatalogCache,
     k2v: K2v,
     replicas: BucketFlush,
     features: FeatureGate,
@@ -290,9 +288,7 @@ def _buckets(
         holds_items=k2v.holds_any,
         replicas=replicas,
         features=features,
-        initial_documents=lambda: new_bucket_documents(
-            directory.setting, features.require_storable
-        ),
+        initial_documents=lambda: new_bucket_documents(catalog.setting, features.require_storable),
     )
 
 
@@ -300,14 +296,14 @@ def _start_keyring(
     stop: contextlib.AsyncExitStack,
     config: Config,
     platform: Platform,
-    directory: CatalogCache,
+    catalog: CatalogCache,
     sync: AntiEntropy,
     features: FeatureGate,
 ) -> Keyring:
     keyring = Keyring(
         platform.files,
         config.cluster_key_paths,
-        SharedSettings(sync.tables, directory),
+        SharedSettings(sync.tables, catalog),
         sync.cluster,
         sync.layout,
         features,
@@ -401,7 +397,7 @@ def _block_store(
     return store
 
 
-def _background(
+def _workers(
     config: Config,
     platform: Platform,
     storage: Storage,
@@ -433,12 +429,12 @@ def _store_options(config: Config) -> StoreOptions:
 
 
 def _add_timed_workers(
-    background: Workers,
+    workers: Workers,
     config: Config,
     platform: Platform,
     metadata: MetadataStore,
     storage: Storage,
-    directory: CatalogCache,
+    catalog: CatalogCache,
     state: NodeState,
 ) -> LifecycleWorker:
     """Add the time-driven workers. Return the lifecycle worker."""
@@ -449,17 +445,15 @@ def _add_timed_workers(
 
     interval_ms = config.metadata_auto_snapshot_interval_ms
     if interval_ms is not None:
-        background.runner.add(
-            SnapshotWorker(metadata, platform.clock, platform.entropy, interval_ms)
-        )
+        workers.runner.add(SnapshotWorker(metadata, platform.clock, platform.entropy, interval_ms))
     day_ms = config.lifecycle_day_seconds * 1000
     calendar = Calendar(day_ms, platform.offset_ms) if config.use_local_tz else Calendar(day_ms)
     store = LifecycleServices(storage.tables, Objects(storage), Uploads(storage))
     worker = LifecycleWorker(
-        store, directory, state, calendar, platform.clock, platform.cluster_time_us or own_time_us
+        store, catalog, state, calendar, platform.clock, platform.cluster_time_us or own_time_us
     )
-    background.runner.add(worker, paused_while=background.losses.tracker.is_any_in_doubt)
-    background.variables.read_only["lifecycle-last-completed"] = worker.last_completed
+    workers.runner.add(worker, paused_while=workers.losses.tracker.is_any_in_doubt)
+    workers.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     return worker
 
 
@@ -482,7 +476,7 @@ async def _open_store(
 async def _report_repairs(metadata: MetadataStore, losses: LossRecord, clock: Clock) -> None:
     metadata.has_unaccepted_loss = lambda: losses.unaccepted is not None
     await metadata.report_repairs_to(
-        lambda line: losses.record(Loss(LossKind.REPAIRED, clock.now_us() // 1000, (line,)))
+        lambda line: losses.record(Loss(LossKind.REPAIRED, clock.now_ms(), (line,)))
     )
 
 

@@ -14,6 +14,8 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from garage_lite.core.ports import Clock
+
 if TYPE_CHECKING:
     from garage_lite.systemd import SystemdNotifier
 
@@ -40,7 +42,7 @@ _MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
 """M_ARENA_MAX, M_MMAP_THRESHOLD and M_TRIM_THRESHOLD from glibc's malloc.h, with their values."""
 
 
-class SystemClock:
+class SystemClock(Clock):
     """A `Clock` backed by the operating system's wall clock and monotonic clock."""
 
     def now_us(self) -> int:

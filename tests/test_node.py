@@ -47,7 +47,7 @@ async def test_settings_reach_their_part(tmp_path: Path) -> None:
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
-        names = [worker.name for worker in node.background.runner.status()]
+        names = [worker.name for worker in node.workers.runner.status()]
         assert "Metadata snapshot worker" in names
         assert node.storage.options.block_bytes == 64 * KIB
         assert node.storage.options.blocks_in_flight == 7
@@ -69,8 +69,8 @@ async def test_the_hours_of_the_day_reach_both_limits(tmp_path: Path) -> None:
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
         peers, background = mesh._links.uplink.rate, node.storage.blocks.throttle.rate
         assert (peers(), background()) == (0, 0)
-        await node.background.variables.set("peer-bandwidth", "3M 08:00-23:00")
-        await node.background.variables.set("resync-bandwidth", "2M 23:00-08:00, 1M")
+        await node.workers.variables.set("peer-bandwidth", "3M 08:00-23:00")
+        await node.workers.variables.set("resync-bandwidth", "2M 23:00-08:00, 1M")
         assert (peers(), background()) == (3_000_000, 1_000_000)
         minute = 23 * 60
         assert (peers(), background()) == (0, 2_000_000)
@@ -82,5 +82,5 @@ async def test_no_interval_no_snapshots(tmp_path: Path) -> None:
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
-        names = [worker.name for worker in node.background.runner.status()]
+        names = [worker.name for worker in node.workers.runner.status()]
         assert "Metadata snapshot worker" not in names

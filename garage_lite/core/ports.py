@@ -20,6 +20,12 @@ class Clock(Protocol):
         """Return the wall-clock time in microseconds since 1970-01-01 UTC. It may jump."""
         ...
 
+    def now_ms(self) -> int:
+        return self.now_us() // 1000
+
+    def monotonic_ms(self) -> int:
+        return self.monotonic_us() // 1000
+
     def monotonic_us(self) -> int:
         """Return the microseconds since an arbitrary point.
 

@@ -42,7 +42,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
     return AdminContext(
         facts=_node_facts(node, mesh),
         clock=node.platform.clock,
-        catalog=node.directory,
+        catalog=node.catalog,
         buckets=node.buckets,
         keys=node.keys,
         uploads=node.uploads,
@@ -52,10 +52,10 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         metadata=node.metadata,
         metadata_space=metadata_space,
         metadata_volume=lambda: files.volume(config.metadata_dir),
-        background=node.background,
+        workers=node.workers,
         bucket_jobs=BucketJobs(
             JobServices(
-                node.directory,
+                node.catalog,
                 node.listing,
                 node.objects,
                 node.copies,
@@ -63,12 +63,12 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
                 node.platform.clock,
                 node.platform.entropy,
             ),
-            node.background.runner,
+            node.workers.runner,
         ),
         cluster=node.cluster,
         access=_access(node),
         mesh=mesh,
-        port_keeper=_port_keeper(node, mesh),
+        port_mapper=_port_mapper(node, mesh),
         started_us=node.platform.clock.monotonic_us(),
         config_text=config_text,
     )
@@ -80,7 +80,7 @@ def import_loader(node: Node) -> ImportLoader:
             node.storage,
             node.objects,
             node.uploads,
-            BucketAccess(node.buckets, node.directory, node.features.require_storable),
+            BucketAccess(node.buckets, node.catalog, node.features.require_storable),
             node.keys,
             node.platform.files,
             f"{node.config.metadata_dir}/imports",
@@ -116,7 +116,7 @@ def _port(address: object) -> int | None:
     return None if text.startswith("/") else split_address(text)[1]
 
 
-def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
+def _port_mapper(node: Node, mesh: Mesh) -> PortMapper | None:
     bound = mesh.bound
     if not isinstance(bound, TcpAddress):
         return None
@@ -138,7 +138,7 @@ def _access(node: Node) -> TokenAuthorizer:
     return TokenAuthorizer(
         AdminTokens(
             storage.tables,
-            node.directory,
+            node.catalog,
             PasswordHasher(storage.budget),
             storage.clock,
             storage.entropy,

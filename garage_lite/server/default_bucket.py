@@ -77,8 +77,8 @@ async def _create(
     if access_key is None:
         return
     key_id, secret = access_key
-    await node.directory.fetch_latest()
-    if node.directory.key(key_id) is None:
+    await node.catalog.fetch_latest()
+    if node.catalog.key(key_id) is None:
         await node.keys.import_key(key_id, secret, "default access key")
         await node.keys.allow_create_bucket(key_id, True)
         if warning := weak_key_warning(key_id, secret):
@@ -87,6 +87,6 @@ async def _create(
         return
     with contextlib.suppress(BucketAlreadyExists):
         await node.buckets.create(global_alias=bucket_name)
-    bucket = await node.directory.find(bucket_name)
+    bucket = await node.catalog.find(bucket_name)
     if bucket.permissions_of(key_id) != Permission.ALL:
         await node.buckets.allow(bucket.id, key_id, Permission.ALL)

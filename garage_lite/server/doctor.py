@@ -352,7 +352,7 @@ def _record_loss(
 ) -> None:
     """Leave the outcome for the running node to report, before the repair takes effect."""
     files, directory = offline_node.files, offline_node.metadata_dir
-    now_ms = offline_node.clock.now_us() // 1000
+    now_ms = offline_node.clock.now_ms()
     # An older release repaired without rebuilding references, and recorded no loss.
     was_repaired = bool(found.manifest.damage) or REFERENCE_CHECK in result.damaged_checks
     if (found.losses and not is_rebuilt) or (was_repaired and result.unreadable):

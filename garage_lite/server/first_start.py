@@ -54,14 +54,14 @@ async def ensure_root_key(node: Node, key_id: str, secret: str) -> None:
 
     Raises ConfigError if the key exists with another secret, or Unavailable.
     """
-    await node.directory.fetch_latest()
-    key = node.directory.key(key_id)
+    await node.catalog.fetch_latest()
+    key = node.catalog.key(key_id)
     if key is None:
         try:
             key = await node.keys.import_key(key_id, secret, ROOT_KEY_NAME)
         except KeyAlreadyExists:
-            await node.directory.fetch_latest()  # another node may have been faster
-            key = node.directory.key(key_id)
+            await node.catalog.fetch_latest()  # another node may have been faster
+            key = node.catalog.key(key_id)
     if key is None:
         log.warning(
             "MINIO_ROOT_USER is ignored: the access key %s was deleted, and its id cannot be used"
@@ -77,8 +77,8 @@ async def ensure_root_key(node: Node, key_id: str, secret: str) -> None:
         )
     if not key.create_bucket.timestamp_us:  # never set, so the owner has not denied it
         await node.keys.allow_create_bucket(key_id, True)
-    now_ms = node.platform.clock.now_us() // 1000
-    for old in node.directory.access_keys():
+    now_ms = node.platform.clock.now_ms()
+    for old in node.catalog.access_keys():
         if old.name.value == ROOT_KEY_NAME and old.id != key_id and not old.expired(now_ms):
             await _replace(node, old, key, now_ms)
 
@@ -89,7 +89,7 @@ async def _replace(node: Node, old: AccessKey, new: AccessKey, now_ms: int) -> N
         await node.keys.rename(new.id, ROOT_KEY_NAME)
     if new.expired(now_ms):
         await node.keys.set_expiration(new.id, None)
-    for bucket in node.directory.buckets_of(old.id):
+    for bucket in node.catalog.buckets_of(old.id):
         await node.buckets.allow(bucket.id, new.id, bucket.permissions_of(old.id))
     await node.keys.set_expiration(old.id, now_ms)
     log.warning("The access key %s has taken over from %s, which has expired", new.id, old.id)

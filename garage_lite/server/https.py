@@ -59,7 +59,7 @@ async def start_https(
     platform, ports = node.platform, PublicPorts(node, consoles, services)
     directory = f"{consoles.console.account.directory}/{DIRECTORY_NAME}"
     service = HttpsService(
-        directory, platform.files, platform.clock, node.directory, ports, environment()
+        directory, platform.files, platform.clock, node.catalog, ports, environment()
     )
     await service.start()
     return service
@@ -78,7 +78,7 @@ class PublicPorts:
         own = (self._config.http_bind_addr.port, self._config.bind_addr.port)
         mapped = own if own == (HTTP_PORT, self.public_port) else ()
         self.forwarding = WebPortForwarding(router_finder(node), mapped)
-        self._hosts = PublicHosts("", node.directory)
+        self._hosts = PublicHosts("", node.catalog)
         self._router: HostRouter | None = None
         self._https: HttpListener | None = None
         self._console_server: BoundedServer | None = None
@@ -94,7 +94,7 @@ class PublicPorts:
     def use_domain(self, domain: str) -> None:
         self.restrict_http_port()
         if domain != self._hosts.domain:
-            self._hosts = PublicHosts(domain, self._node.directory)
+            self._hosts = PublicHosts(domain, self._node.catalog)
             if self._router is not None:
                 self._router.hosts = self._hosts
                 self._router.service, self._router.sites.service = self._new_services()

@@ -111,8 +111,8 @@ async def open_listeners(
         api = AdminEndpoint(context)
         _instrument(api, "api_admin", measured, spans)
         history = TrafficHistory(node.platform.clock, measured.listeners.values)
-        node.background.runner.add(history, at_once=True)
-        node.background.check_presence()
+        node.workers.runner.add(history, at_once=True)
+        node.workers.check_presence()
         slow_hash = admin.access.tokens.hasher
         console_backend = AttachedNode(api, context, _s3_context(node, admin), slow_hash, history)
         stop.enter_context(console_listeners.console.running(console_backend))
@@ -127,9 +127,9 @@ async def open_listeners(
         if console_listeners.has_public_port:
             await https.load()
         await stop.enter_async_context(imports.running())
-        if admin.port_keeper is not None:
-            admin.port_keeper.start(partial(network.is_port_mapping_enabled, admin))
-            stop.push_async_callback(admin.port_keeper.stop)
+        if admin.port_mapper is not None:
+            admin.port_mapper.start(partial(network.is_port_mapping_enabled, admin))
+            stop.push_async_callback(admin.port_mapper.stop)
         watcher = HealthMonitor(admin)
         watcher.start()
         stop.push_async_callback(watcher.stop)
@@ -149,7 +149,7 @@ async def _open_client_listeners(
     `https` in `stop`."""
     config = node.config
     listeners: list[HttpListener | HttpsFeature] = [https]
-    stop.push_async_callback(drain_concurrently, listeners, node.background)
+    stop.push_async_callback(drain_concurrently, listeners, node.workers)
     if config.s3_api.api_bind_addr is not None:
         s3_server = await serve_s3(
             _s3_context(node, admin),
@@ -200,7 +200,7 @@ async def _start_https(
 
 
 async def drain_concurrently(
-    listeners: Iterable[HttpListener | HttpsFeature], background: Workers
+    listeners: Iterable[HttpListener | HttpsFeature], workers: Workers
 ) -> None:
     """Drain all listeners and stop the workers concurrently, within one DRAIN_SECONDS period.
 
@@ -208,7 +208,7 @@ async def drain_concurrently(
     as long.
     """
     ends = [listener.stop(DRAIN_SECONDS) for listener in listeners]
-    await asyncio.gather(background.stop(), *ends)
+    await asyncio.gather(workers.stop(), *ends)
 
 
 async def _wait_for_quorum(admin: AdminContext, mesh: Mesh) -> None:
@@ -289,7 +289,7 @@ def _console_addresses(config: Config) -> list[tuple[str, str]]:
 def _site_context(node: Node) -> SiteContext:
     handler = batching_handler()
     return SiteContext(
-        directory=node.directory,
+        catalog=node.catalog,
         objects=node.objects,
         clock=node.platform.clock,
         entropy=node.platform.entropy,
@@ -306,7 +306,7 @@ def _s3_context(node: Node, admin: AdminContext) -> S3Context:
     s3 = node.config.s3_api
     handler = batching_handler()
     return S3Context(
-        directory=node.directory,
+        catalog=node.catalog,
         require_feature=node.features.require_storable,
         objects=node.objects,
         uploads=node.uploads,
@@ -337,7 +337,7 @@ def _s3_context(node: Node, admin: AdminContext) -> S3Context:
 def _k2v_context(node: Node) -> K2vContext:
     handler = batching_handler()
     return K2vContext(
-        directory=node.directory,
+        catalog=node.catalog,
         k2v=node.k2v,
         clock=node.platform.clock,
         entropy=node.platform.entropy,
@@ -363,7 +363,7 @@ def _instrument(
 
 def _measured(node: Node, node_status: StatusSource, spans: SpanExporter | None) -> MetricSources:
     lag = LoopLag()
-    node.background.runner.add(lag, at_once=True)
+    node.workers.runner.add(lag, at_once=True)
     config = node.config
     return MetricSources(
         replication_factor=config.replication_factor or node.layout.history.current.copies,

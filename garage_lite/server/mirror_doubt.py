@@ -49,7 +49,7 @@ class SourceDoubt:
         node, admin = self._node, self._admin
         if quorum_nodes(admin) != set(admin.up):
             return _RECOVERING
-        if node.losses.unaccepted or node.background.losses.tracker.is_any_in_doubt():
+        if node.losses.unaccepted or node.workers.losses.tracker.is_any_in_doubt():
             return _LOSS
         if node.layout.single_node:
             return None
@@ -85,7 +85,7 @@ class RestoredNode:
             f" `garage-lite import {settings.endpoint.url} --bucket {settings.remote_bucket}`, and"
             ' see "After a restore" in the mirror manual'
         )
-        now_ms = self._node.platform.clock.now_us() // 1000
+        now_ms = self._node.platform.clock.now_ms()
         loss = Loss(LossKind.OLDER_METADATA, now_ms, (detail,), is_final=True)
         await self._node.losses.record(loss)
         await self.settle(settings)

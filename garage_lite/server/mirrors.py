@@ -26,15 +26,15 @@ def mirror_loader(node: Node, mesh: Mesh, admin: AdminContext) -> MirrorLoader:
         from garage_lite.services.transfer.mirror.service import Mirrors, MirrorServices
 
         limits = (
-            (node.background.peer_rate, mesh.uplink_bucket),
-            (node.background.variables.rate(RESYNC_BANDWIDTH, minute), TokenBucket()),
+            (node.workers.peer_rate, mesh.uplink_bucket),
+            (node.workers.variables.rate(RESYNC_BANDWIDTH, minute), TokenBucket()),
         )
         return Mirrors(
             MirrorServices(
                 platform.files,
                 directory,
                 node.storage,
-                node.directory,
+                node.catalog,
                 lambda: admin.known,
                 platform.minute_of_day,
                 SourceDoubt(node, admin).reason,

@@ -32,9 +32,9 @@ async def fill(node, numbers):
     key = load_or_create_node_key(platform.files, config.metadata_dir, platform.entropy)
     async with running_node(config, key, platform) as running:
         await running.layout.use_single_node(1 << 40)
-        if not running.directory.buckets():
+        if not running.catalog.buckets():
             await running.buckets.create(global_alias="bench")
-        bucket = running.directory.resolve("bench")
+        bucket = running.catalog.resolve("bench")
 
         async def put_some():
             for number in numbers:

@@ -25,13 +25,14 @@ from pathlib import Path
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.ports import Clock
 
 BATCH = 100
 TABLE = 0x10
 SUFFIX = 26
 
 
-class Clock:
+class RealClock(Clock):
     def now_us(self) -> int:
         return time.time_ns() // 1000
 
@@ -250,7 +251,7 @@ async def child(directory: str, rows: int) -> None:
     unit = calibration_us()
     print(f"calibration {unit:.4f} us a turn")
     base = anonymous_kib()
-    store = await MetadataStore.open(LocalFiles(), directory, Clock(), Entropy(), OPTIONS)
+    store = await MetadataStore.open(LocalFiles(), directory, RealClock(), Entropy(), OPTIONS)
     await fill(store, rows, unit)
     print(f"RssAnon {anonymous_kib() / 1024:.1f} MiB, {(anonymous_kib() - base) / 1024:.1f} more")
     read(store, rows, unit)
@@ -267,7 +268,7 @@ async def child(directory: str, rows: int) -> None:
 
 async def reopen(directory: str) -> None:
     begun = time.perf_counter()
-    store = await MetadataStore.open(LocalFiles(), directory, Clock(), Entropy(), OPTIONS)
+    store = await MetadataStore.open(LocalFiles(), directory, RealClock(), Entropy(), OPTIONS)
     took = time.perf_counter() - begun
     status = store.status()
     print(

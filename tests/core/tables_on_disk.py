@@ -61,7 +61,7 @@ def lone_tables(
     )
 
 
-class TurnedClock:
+class TurnedClock(Clock):
     """A clock that only advances when the test sets it."""
 
     def __init__(self, now_us: int = 1_700_000_000_000_000) -> None:

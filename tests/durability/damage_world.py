@@ -77,7 +77,7 @@ def matching(files: SimFiles, pattern: str) -> list[str]:
 async def readable(node: Node, objects: Objects) -> set[Name]:
     """Return the versions that a client can read. Lost rows can uncover the content that a
     key had earlier, but no other wrong content is acceptable."""
-    buckets = {bucket.id for bucket in node.directory.buckets()}
+    buckets = {bucket.id for bucket in node.catalog.buckets()}
 
     async def read(name: Name) -> Name | None:
         try:
@@ -116,7 +116,7 @@ class Machine(SimNode):
         async with running_node(config, self.key, platform, LOG_FILE_BYTES, PACK_BYTES) as node:
             self.backups = BackupService(host, node, "attic", META)
             self.admin = replace(admin_context(node, _NO_MESH), mesh=None, backups=self.backups)
-            node.background.check_presence()
+            node.workers.check_presence()
             monitor = HealthMonitor(self.admin)
             monitor.start()
             async with in_background(self.backups.run_schedule()):
@@ -257,7 +257,7 @@ class Site(Cluster):
         bucket, key, upload, etag, content = self.stored.unfinished
 
         async def complete(node: Node) -> bool:
-            known = [each for each in node.directory.buckets() if each.id == bucket]
+            known = [each for each in node.catalog.buckets() if each.id == bucket]
             with contextlib.suppress(GarageLiteError):
                 for each in known:
                     request = CompleteRequest(each, key, upload, [CompletedPart(1, etag)])
@@ -307,7 +307,7 @@ class _Client:
             await machine.run(lambda node: node.metadata.flush())
 
     def bucket(self, name: str) -> Bucket:
-        return self._node.directory.resolve(name)
+        return self._node.catalog.resolve(name)
 
     async def create_buckets(self) -> None:
         buckets = self._node.buckets

@@ -17,9 +17,9 @@ KEY = ("GK" + "31" * 12, "5" * 64)
 
 
 def has_all(node: Node) -> bool:
-    if node.directory.key(KEY[0]) is None:
+    if node.catalog.key(KEY[0]) is None:
         return False
-    bucket = node.directory.resolve("photos")
+    bucket = node.catalog.resolve("photos")
     return bucket.permissions_of(KEY[0]) == Permission.ALL
 
 
@@ -38,7 +38,7 @@ def test_a_node_waits_for_its_peers_and_serves_meanwhile(caplog: pytest.LogCaptu
 
         async def serve(node: Node) -> None:
             async with ensure_defaults(node, "photos", KEY):
-                assert not node.directory.access_keys()
+                assert not node.catalog.access_keys()
                 await cluster.nodes[1].start()
                 await asyncio.sleep(60)
                 assert has_all(node)
@@ -65,7 +65,7 @@ def test_what_is_there_is_left_as_it_is() -> None:
             for _ in range(2):
                 async with ensure_defaults(node, "photos", KEY):
                     assert has_all(node)
-                    assert len(node.directory.buckets()) == 1
+                    assert len(node.catalog.buckets()) == 1
 
         await cluster.nodes[0].run(serve)
         await cluster.nodes[0].stop()

@@ -192,7 +192,7 @@ async def watched_node(directory: Path) -> AsyncIterator[tuple[Node, Any]]:
 
 def s3_context(node: Node) -> S3Context:
     return S3Context(
-        node.directory,
+        node.catalog,
         node.objects,
         node.uploads,
         node.copies,
@@ -252,8 +252,8 @@ async def test_the_loop_never_waits_for_a_disk(tmp_path: Path) -> None:
         with WATCH.armed():
             await asyncio.to_thread(load, client, 1)
             await node.metadata.flush()
-            node.background.runner.add(BlockRepairWorker(node.background.store))
-            await node.background.scrub.command("start")
+            node.workers.runner.add(BlockRepairWorker(node.workers.store))
+            await node.workers.scrub.command("start")
             await asyncio.to_thread(load, client, 2)
             await node.metadata.snapshot("one")
             await node.metadata.prune_snapshots(0)

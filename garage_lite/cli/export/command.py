@@ -95,7 +95,7 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
         for warning in source.bucket.warnings:
             output.line(f"WARNING: {warning}")
         kind = "node" if isinstance(source, OnlineSource) else "disks"
-        header = bucket_record(source.bucket, kind, all_versions, SystemClock().now_us() // 1000)
+        header = bucket_record(source.bucket, kind, all_versions, SystemClock().now_ms())
         try:
             folder = await in_thread(stack.enter_context, open_folder(path, source.bucket.id))
         except OSError as error:

@@ -72,7 +72,7 @@ class AgreedTime:
         cluster.endpoints.serve(STEADY, self._on_steady)
 
     def wall_ms(self) -> int:
-        return self._clock.now_us() // 1000
+        return self._clock.now_ms()
 
     def steady_ms(self) -> int:
         """Return the wall clock time without its forward steps since the start."""
@@ -182,7 +182,7 @@ class AgreedTime:
             self._running = self._load()
         # A board that boots in 1970 would erase its record, although it writes nothing yet.
         if self._cluster.clock_is_sane() and self._running.observe(
-            self.latest_ms(), self._clock.monotonic_us() // 1000
+            self.latest_ms(), self._clock.monotonic_ms()
         ):
             self._has_unsaved_step = self._has_unreported_step = True
         return self._running
@@ -196,7 +196,7 @@ class AgreedTime:
             log.warning("The periods of locked buckets start again on this node: %s", error)
             trusted_ms = 0
         self._has_unsaved_step = True
-        return RunningTime([[0, trusted_ms]], self._clock.monotonic_us() // 1000)
+        return RunningTime([[0, trusted_ms]], self._clock.monotonic_ms())
 
     async def _save(self) -> None:
         row = self._observe().encode()

@@ -55,7 +55,7 @@ class Timestamps:
         """
         stamp = self.next(above)
         if bound := self.raised_bound():
-            await self._replica.apply([bound], self._clock.now_us() // 1000, None, True)
+            await self._replica.apply([bound], self._clock.now_ms(), None, True)
             self.bound_written(bound)
         return stamp
 
@@ -75,7 +75,7 @@ class Timestamps:
         newest = self._hybrid.newest
         if newest and newest != self._bound:
             self._bound = newest
-            now_ms = self._clock.now_us() // 1000
+            now_ms = self._clock.now_ms()
             await self._replica.apply([_bound_row(newest)], now_ms, None, True, control=True)
 
 

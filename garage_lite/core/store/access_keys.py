@@ -64,7 +64,7 @@ class AccessKeys:
     async def _add(
         self, key_id: str, secret: str, name: str, expiration_ms: int | None
     ) -> AccessKey:
-        created_ms = self._clock.now_us() // 1000
+        created_ms = self._clock.now_ms()
         made: list[AccessKey] = []
 
         def edit(view: View, stamp: int) -> list[Update]:

@@ -86,7 +86,7 @@ class AdminTokens:
         secret = urlsafe_b64encode(entropy.token(_SECRET_BYTES)).rstrip(b"=").decode()
         text = f"{token_id}.{secret}"
         hashed = await self.hasher.make(text.encode())
-        created_ms = self._clock.now_us() // 1000
+        created_ms = self._clock.now_ms()
         made: list[AdminToken] = []
 
         def edit(view: View, stamp: int) -> list[Update]:
@@ -189,7 +189,7 @@ class AdminTokens:
         """Return the unexpired token whose id is in `text`, or None."""
         form = _TOKEN.fullmatch(text)
         token = None if form is None else self._catalog.admin_token(form[1])
-        return None if token is None or token.expired(self._clock.now_us() // 1000) else token
+        return None if token is None or token.expired(self._clock.now_ms()) else token
 
     def _digest(self, text: str) -> bytes:
         return blake3(text.encode(), key=self._cache_key).digest()

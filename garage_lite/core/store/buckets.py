@@ -214,7 +214,7 @@ class Buckets:
 
     def _new_bucket(self, object_lock: bool) -> Bucket:
         bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
-        bucket = Bucket(bucket_id, self._clock.now_us() // 1000)
+        bucket = Bucket(bucket_id, self._clock.now_ms())
         for name, document in self._initial_documents().items():
             bucket = replace(bucket, documents=bucket.documents.set(name, canonical(document), 0))
         if not object_lock:
@@ -503,7 +503,7 @@ class Buckets:
     ) -> int:
         """Abort the multipart uploads started at least `older_than_ms` ago and return their
         number."""
-        limit_ms = self._clock.now_us() // 1000 - older_than_ms
+        limit_ms = self._clock.now_ms() - older_than_ms
         aborted = 0
         async for row_key, upload in self._open_uploads(bucket_id):
             if upload.started_ms <= limit_ms:

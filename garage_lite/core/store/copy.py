@@ -325,7 +325,7 @@ class Copies:
         return ObjectVersion(
             timestamp=placeholder_timestamp(version_id),
             kind=kind,
-            mtime_ms=self._storage.now_ms(),
+            mtime_ms=self._storage.clock.now_ms(),
             size=source.size,
             etag=source.etag,
             parts=source.parts,

@@ -96,7 +96,7 @@ class EventQueues:
         above = version.timestamp.clock if version else 0
         return Event(
             change.name.value,
-            self._clock.now_us() // 1000,
+            self._clock.now_ms(),
             rule,
             bucket_name(bucket),
             change.key,
@@ -166,7 +166,7 @@ class EventQueues:
 
     def status(self) -> list[QueueStatus]:
         """Return the queues that hold events, by name. Raises StorageFailed."""
-        now_ms, found = self._clock.now_us() // 1000, []
+        now_ms, found = self._clock.now_ms(), []
         for target, (first, end) in sorted(self.state().spans.items()):
             oldest = self.event_at(target, first)
             lag = max(0, now_ms - oldest.at_ms) // 1000 if oldest else 0

@@ -89,7 +89,7 @@ class BucketJob(ABC):
         self.is_preview = preview
         self.identity = bucket, request, preview
         """Equal for jobs that do the same."""
-        self.started_ms = services.clock.now_us() // 1000
+        self.started_ms = services.clock.now_ms()
         self.state = JobState.RUNNING
         self.error: str | None = None
         self.examined = 0

@@ -139,7 +139,7 @@ class PurgeJob(BucketJob):
         )
         recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
         chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
-        now_ms = self._services.clock.now_us() // 1000
+        now_ms = self._services.clock.now_ms()
         doubtful = [one for one in chosen if self.scope.is_doubtful(one.mtime_ms, now_ms)]
         chosen = [one for one in chosen if not self.scope.is_doubtful(one.mtime_ms, now_ms)]
         for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):

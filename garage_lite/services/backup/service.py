@@ -129,9 +129,6 @@ class BackupService:
                 ) from error
             raise
 
-    def _now_ms(self) -> int:
-        return self._host.clock.now_us() // 1000
-
     async def _claimant(self) -> Claimant:
         return await asyncio.to_thread(self._parts.claimant, self._node.metadata.position[0])
 
@@ -211,7 +208,7 @@ class BackupService:
         except BackupFailed as error:
             is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
             raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
-        now_ms = self._now_ms()
+        now_ms = self._host.clock.now_ms()
         await self._store_schedule(lambda record: record.scheduled(path, interval_s, now_ms, found))
         if not is_same:
             self._cancel_run()
@@ -265,7 +262,9 @@ class BackupService:
             await self._notice_damage()
             await self._notice_returned_disk()
             schedule = self.record.schedule
-            is_due = self.record.is_due(self._now_ms()) and self._node.cluster.clock_is_sane()
+            is_due = (
+                self.record.is_due(self._host.clock.now_ms()) and self._node.cluster.clock_is_sane()
+            )
             is_busy = self._exclusive.locked() or self._is_verifying
             if schedule and (is_due or self._is_requested) and not is_busy:
                 self._is_requested, self.progress = False, Progress("snapshot")
@@ -300,7 +299,7 @@ class BackupService:
             return
         folder = Folder(self._host.files, before.schedule.folder)
         if await asyncio.to_thread(lambda: folder.damage_found):
-            failure = FailedRun(self._now_ms(), _DAMAGE_NOTED)
+            failure = FailedRun(self._host.clock.now_ms(), _DAMAGE_NOTED)
             await self._note(
                 lambda record: record.failed(folder.path, failure) if record is before else record
             )
@@ -325,9 +324,9 @@ class BackupService:
             if found.damage.count:
                 then = "The next backup repairs it." if found.is_noted else "Check its disk."
                 message = f"The backup is damaged (files affected: {found.damage.count}). {then}"
-                failure = FailedRun(self._now_ms(), message)
+                failure = FailedRun(self._host.clock.now_ms(), message)
                 await self._note(lambda record: record.failed(path, failure))
-        self.verification = Verification(self._now_ms(), message)
+        self.verification = Verification(self._host.clock.now_ms(), message)
 
     async def _run(self, path: str) -> None:
         try:
@@ -336,7 +335,7 @@ class BackupService:
             expected = isinstance(error, GarageLiteError)
             message = str(error) if expected else f"An internal error: {error!r}"
             log.error("The backup into %s failed: %s", path, message, exc_info=not expected)
-            failure = FailedRun(self._now_ms(), message[:_MESSAGE_CHARS_MAX])
+            failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])
             await self._note(lambda record: record.failed(path, failure))
 
     async def _back_up(self, path: str) -> None:

@@ -301,7 +301,7 @@ class LocalSource:
         if not history.is_behind(folder, saved):
             return False
         # Accepting the loss must cover this backup, also if the clock is behind.
-        at_ms = max(saved.made_ms, self._parts.host.clock.now_us() // 1000)
+        at_ms = max(saved.made_ms, self._parts.host.clock.now_ms())
         detail = f"{folder} holds a newer backup of this node, or of another copy of it"
         await history.record(Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True))
         return True
@@ -309,7 +309,7 @@ class LocalSource:
     async def begin(self, folder: str, mount: str) -> Contents:
         parts = self._parts
         await self._run(parts.remember_mount, folder, mount)
-        made_ms = parts.host.clock.now_us() // 1000
+        made_ms = parts.host.clock.now_ms()
         if self._record is not None:
             await self._record(lambda record: record.begun(folder, made_ms))
         with _explaining_errors():
@@ -398,7 +398,7 @@ def _check_markers(host: Host, config: Config) -> None:
 
 def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThread) -> NodeHistory:
     """This blocks. The losses include those that the node will record when it starts."""
-    files, directory, now_ms = host.files, config.metadata_dir, host.clock.now_us() // 1000
+    files, directory, now_ms = host.files, config.metadata_dir, host.clock.now_ms()
     losses = list(read_losses(files, directory, now_ms))
     writable = [each.path for each in config.data_dir if not each.read_only]
     position = rows.manifest.store_id, rows.sequence

@@ -65,7 +65,7 @@ class CertificateStore:
 
     def covers(self, host: str) -> bool:
         """Return whether a valid certificate covers the host."""
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         return any(self.record(name).is_valid(now_ms) for name in (host, wildcard_of(host)))
 
     def for_host(self, host: str) -> Certificate | None:
@@ -73,7 +73,7 @@ class CertificateStore:
         names = [name for name in (host, wildcard_of(host)) if name in self._loaded]
         if not names:
             return None
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         ranks = {n: (self.record(n).is_valid(now_ms), self.record(n).obtained_ms) for n in names}
         return self._loaded[max(names, key=ranks.__getitem__)]
 
@@ -103,7 +103,7 @@ class CertificateStore:
 
     async def prune(self, needed: Collection[str]) -> None:
         """Delete the unneeded certificates that have expired or are too many. Raises OSError."""
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         until_ms = {
             name: max(record.expires_ms, record.retry_ms)
             for name, record in self.records.items()

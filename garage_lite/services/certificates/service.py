@@ -225,16 +225,13 @@ class HttpsService:
                 pass
 
     def _make_due(self, *, force: bool) -> None:
-        now_ms = self._now_ms()
+        now_ms = self._clock.now_ms()
         for name in self._needed():
             record = self.store.record(name)
             if force or record.retry_ms:
                 self.store.records[name] = replace(record, retry_ms=now_ms)
 
     # --- status
-
-    def _now_ms(self) -> int:
-        return self._clock.now_us() // 1000
 
     async def has_lego(self) -> bool:
         return await asyncio.to_thread(self.lego.program) is not None
@@ -260,7 +257,7 @@ class HttpsService:
         return self._wanted()[: names.CERTIFICATES_MAX]
 
     def certificates(self) -> list[CertificateStatus]:
-        found, now_ms = [], self._now_ms()
+        found, now_ms = [], self._clock.now_ms()
         for name in self._needed():
             assert self.settings is not None
             record = self.store.record(name)
@@ -285,7 +282,7 @@ class HttpsService:
         domain = "" if self.settings is None else self.settings.domain
         essential = (domain, f"*.{domain}", names.console_host(domain))
         found += [
-            (each.name, each.record.alert_text(each.name, self._now_ms()))
+            (each.name, each.record.alert_text(each.name, self._clock.now_ms()))
             for each in self.certificates()
             if each.record.needs_alert(is_essential=each.name in essential)
         ]
@@ -319,12 +316,12 @@ class HttpsService:
     # --- the background task
 
     async def _run(self, settings: HttpsSettings) -> None:
-        reopen_ms = self._clock.monotonic_us() // 1000 + REOPEN_MS
+        reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
         while True:
             try:
                 async with self._writing:
-                    if self._clock.monotonic_us() // 1000 >= reopen_ms:
-                        reopen_ms = self._clock.monotonic_us() // 1000 + REOPEN_MS
+                    if self._clock.monotonic_ms() >= reopen_ms:
+                        reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
                         await self._ports.open(self)
                     await self.store.prune(self._needed())
                 due = next((each.name for each in self.certificates() if each.is_busy), None)
@@ -343,12 +340,14 @@ class HttpsService:
         self._ordering = name
         try:
             async with self._writing:
-                store.records[name] = before.attempted(self._now_ms())
+                store.records[name] = before.attempted(self._clock.now_ms())
                 await store.save()
             issued = await self._obtain(settings, name)
-            if issued.expires_ms <= self._now_ms():
+            if issued.expires_ms <= self._clock.now_ms():
                 raise OrderFailed("The new certificate seems expired. Check this node's clock.")
-            record = CertificateRecord(self._now_ms(), issued.expires_ms, settings.directory_url)
+            record = CertificateRecord(
+                self._clock.now_ms(), issued.expires_ms, settings.directory_url
+            )
             async with self._writing:
                 await store.install(name, issued, record)
             log.info("Obtained a certificate for %s", name)
@@ -367,7 +366,7 @@ class HttpsService:
 
     async def _record_failure(self, name: str, error: OrderFailed) -> None:
         async with self._writing:
-            record, now_ms = self.store.record(name), self._now_ms()
+            record, now_ms = self.store.record(name), self._clock.now_ms()
             if error.message != record.error or not error.is_local:
                 log.warning("No certificate for %s: %s", name, error.message)
             self.store.records[name] = (

@@ -160,7 +160,7 @@ def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
 
 
 def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
-    files, resync, budget = context.blocks.files, context.background.resync, context.storage.budget
+    files, resync, budget = context.blocks.files, context.workers.resync, context.storage.budget
     rows = context.metadata.status().rows_by_table
     for name, info, value in (
         (
@@ -349,7 +349,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         "Time of the last complete backup, or 0 if there is none",
         backups.last_good.made_ms // 1000 if backups.last_good else 0,
     )
-    is_late = backups.failure is not None or backups.is_overdue(context.now_ms())
+    is_late = backups.failure is not None or backups.is_overdue(context.clock.now_ms())
     page.gauge(
         "garage_lite_backup_failing",
         "Whether the scheduled backup failed or is overdue",
@@ -382,7 +382,7 @@ def _parity(page: Exposition, status: MetadataStatus) -> None:
 
 
 def _losses(page: Exposition, context: AdminContext) -> None:
-    losses = {loss.kind for loss in reportable(context.background.losses.tracker.record.open)}
+    losses = {loss.kind for loss in reportable(context.workers.losses.tracker.record.open)}
     page.gauges(
         "garage_lite_unaccepted_loss",
         "Whether this node has a loss of this kind that its owner has not accepted",
@@ -413,7 +413,7 @@ def _mirrors(page: Exposition, context: AdminContext) -> None:
     loaded = context.mirrors.loaded if context.mirrors else None
     records = {name: each.record for name, each in loaded.by_name.items()} if loaded else {}
     behind = dict(context.mirrors.behind()) if context.mirrors else {}
-    now_ms = context.now_ms()
+    now_ms = context.clock.now_ms()
 
     def add(name: str, info: str, values: Mapping[str, int]) -> None:
         samples = [({"mirror": each}, values[each]) for each in sorted(values)]

@@ -64,7 +64,7 @@ async def status_page(context: AdminContext, language: str) -> str:
     tone, sentence, remarks = await health_summary(context, language)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
     columns = "".join(f"<th>{_label(language, key)}</th>" for key in ("worker", "state", "errors"))
-    workers = "".join(_worker_row(each, language) for each in context.background.runner.status())
+    workers = "".join(_worker_row(each, language) for each in context.workers.runner.status())
     return (
         f'<!doctype html><html lang="{language}"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
@@ -144,7 +144,7 @@ async def _stored_rows(context: AdminContext, language: str) -> dict[str, str]:
     rows["data_disks"] = _space_text(context.within_limit(context.data_space()), language)
     metadata_space = context.within_limit(context.try_metadata_space())
     rows["metadata_disk"] = _space_text(metadata_space, language)
-    rows["resync_queue"] = str(context.background.resync.length)
+    rows["resync_queue"] = str(context.workers.resync.length)
     return rows
 
 

@@ -14,7 +14,7 @@ from garage_lite.core.store.k2v.service import K2v
 class K2vContext:
     """The state shared by all requests of one K2V endpoint."""
 
-    directory: CatalogCache
+    catalog: CatalogCache
     k2v: K2v
     clock: Clock
     entropy: Entropy

@@ -59,7 +59,7 @@ class K2vService:
     def __init__(self, context: K2vContext) -> None:
         self._context = context
         self._verifier = Verifier(
-            context.region, context.directory.key, SERVICE, strict_region=context.strict_region
+            context.region, context.catalog.key, SERVICE, strict_region=context.strict_region
         )
         self.counts = RequestMetrics("api_endpoint")
 
@@ -100,22 +100,22 @@ class K2vService:
         Before it reports that an access key or a bucket does not exist, the node checks whether it
         was just created on another node.
         """
-        directory = self._context.directory
-        if not directory.is_fresh:
-            await directory.ensure_fresh()
+        catalog = self._context.catalog
+        if not catalog.is_fresh:
+            await catalog.ensure_fresh()
         try:
             self._authenticate(request)
         except S3Error as error:
             if error.code != "InvalidAccessKeyId":
                 raise
             self._check_layout()
-            await directory.fetch_latest()
+            await catalog.fetch_latest()
             self._authenticate(request)
         self._check_layout()
         operation = find_operation(request)
         if request.bucket_name is None:
             raise bad_request("The request does not specify a bucket.")
-        request.bucket = await directory.find(request.bucket_name, request.access_key.id)
+        request.bucket = await catalog.find(request.bucket_name, request.access_key.id)
         check_permission(request, request.bucket, operation.permission)
         return operation
 
@@ -141,13 +141,13 @@ class K2vService:
         if not origin or not method:
             raise bad_request("A preflight request must specify an origin and a method.")
         names = requested(request.header("access-control-request-headers"))
-        directory = self._context.directory
-        if not directory.is_fresh:
-            await directory.ensure_fresh()
-        buckets = directory.buckets_named(request.bucket_name or "")
+        catalog = self._context.catalog
+        if not catalog.is_fresh:
+            await catalog.ensure_fresh()
+        buckets = catalog.buckets_named(request.bucket_name or "")
         if not buckets and request.bucket_name:
-            await directory.fetch_latest()
-            buckets = directory.buckets_named(request.bucket_name)
+            await catalog.fetch_latest()
+            buckets = catalog.buckets_named(request.bucket_name)
         for bucket in buckets:
             headers = allowed(bucket.cors.value, origin, method, names)
             if headers is not None:

@@ -191,23 +191,23 @@ async def _dispatch(
     stream: Stream,
     send_continue: Callable[[], None],
 ) -> HttpResponse:
-    directory = context.directory
-    if not directory.is_fresh:
-        await directory.ensure_fresh()
+    catalog = context.catalog
+    if not catalog.is_fresh:
+        await catalog.ensure_fresh()
     try:
         authenticate(context, verifier, request)
     except (S3Error, NoSuchBucket) as error:
         if not _is_unknown(error):
             raise
         _check_layout(context)  # a wiped node has no keys until it has contacted its peers
-        await directory.fetch_latest()
+        await catalog.fetch_latest()
         authenticate(context, verifier, request)
     _check_layout(context)
     request.normalize()
     try:
         authorize(context, request)
     except NoSuchBucket:
-        await directory.fetch_latest()
+        await catalog.fetch_latest()
         authorize(context, request)
     operation = request.operation
     if not operation.implemented:
@@ -289,7 +289,7 @@ def _anonymous(context: S3Context, request: S3Request) -> VerifiedSignature:
     """Return the identity of an unsigned request. Raises NoSuchBucket, S3Error or AccessDenied."""
     configures = request.method == "PUT" and request.scope is Scope.BUCKET
     if request.bucket_name is not None and not configures:
-        context.directory.resolve(request.bucket_name)  # NoSuchBucket comes first, as in S3
+        context.catalog.resolve(request.bucket_name)  # NoSuchBucket comes first, as in S3
     operation = find_operation(request.method, request.scope, request.query, request.headers)
     payload = request.header("x-amz-content-sha256") or ANONYMOUS.payload
     if operation.permission not in BITS or payload.startswith("STREAMING-AWS4-"):
@@ -331,7 +331,7 @@ def authorize(context: S3Context, request: S3Request) -> None:
         return  # `create_by_key` decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
     key_id = request.verified.key.id
-    request.bucket = bucket = context.directory.resolve(request.bucket_name, key_id)
+    request.bucket = bucket = context.catalog.resolve(request.bucket_name, key_id)
     granted = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
     # Without a policy, the permission includes all that a read and most writes imply.
     implies_more = (

@@ -59,7 +59,7 @@ def _may_be_public(context: S3Context) -> bool:
     This asks no other node, so that a liveness check does not depend on a quorum.
     """
     try:
-        bucket = context.directory.resolve("minio")
+        bucket = context.catalog.resolve("minio")
     except NoSuchBucket:
         return False
     return bucket.policy.value is not None or has_public_objects(bucket)

@@ -57,7 +57,7 @@ class S3Service:
         self._context = context
         self._verifier = Verifier(
             context.settings.region,
-            context.directory.key,
+            context.catalog.key,
             strict_region=context.settings.strict_region,
             signature_v2=context.settings.signature_v2,
         )

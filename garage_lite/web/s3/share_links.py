@@ -42,12 +42,12 @@ async def serve_link(context: S3Context, request: S3Request) -> HttpResponse:
         raise S3Error("MethodNotAllowed", "A share link can only be downloaded.")
     request.operation = find_operation(request.method, Scope.OBJECT, {}, {})
     request.verified = ANONYMOUS
-    await context.directory.ensure_fresh()
+    await context.catalog.ensure_fresh()
     token = _TOKEN.findall(request.key.lower())[0].decode()
-    link = find_link(context.directory, token, context.clock.now_us() // 1000)
+    link = find_link(context.catalog, token, context.clock.now_ms())
     if link is None:
         return _refusal(request, 404, "NoSuchKey", "links.invalid")
-    bucket = context.directory.bucket_by_id(link.bucket_id)
+    bucket = context.catalog.bucket_by_id(link.bucket_id)
     if blocks(bucket, Block.POLICY):
         return _refusal(request, 403, "AccessDenied", "links.blocked")
     try:

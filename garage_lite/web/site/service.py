@@ -59,7 +59,7 @@ class NoSite(NoSuchBucket):
 class SiteContext:
     """The dependencies and settings of the website service."""
 
-    directory: CatalogCache
+    catalog: CatalogCache
     objects: Objects
     clock: Clock
     entropy: Entropy
@@ -128,13 +128,13 @@ class SiteService:
         """Return the bucket that serves a domain. Raises NoSite or Unavailable."""
         if not self._context.has_layout():
             raise Unavailable("No layout has been applied yet.")
-        directory = self._context.directory
-        if not directory.is_fresh:
-            await directory.ensure_fresh()
+        catalog = self._context.catalog
+        if not catalog.is_fresh:
+            await catalog.ensure_fresh()
         alias_of = self._context.alias_of
         alias = alias_of(domain) if alias_of else bucket_name(domain, self._context.root_domain)
         try:
-            bucket = await directory.find(alias)
+            bucket = await catalog.find(alias)
         except NoSuchBucket as error:
             raise NoSite from error
         if bucket.website.value is None:

@@ -152,7 +152,7 @@ class Member:
         await self.store.close()
 
     def now_ms(self) -> int:
-        return self.clock.now_us() // 1000
+        return self.clock.now_ms()
 
     async def plant(self, *rows: Update) -> None:
         """Write rows to this replica only."""

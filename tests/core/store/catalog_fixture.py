@@ -25,7 +25,7 @@ class Office:
     """The bucket and access key services, with their tables and catalog cache."""
 
     disk: TablesOnDisk
-    directory: CatalogCache
+    catalog: CatalogCache
     buckets: Buckets
     keys: AccessKeys
 
@@ -50,11 +50,11 @@ class Office:
 @pytest.fixture
 async def office(tmp_path: Path) -> AsyncIterator[Office]:
     disk = await TablesOnDisk.open(tmp_path)
-    directory = await CatalogCache.load(disk.tables)
+    catalog = await CatalogCache.load(disk.tables)
     yield Office(
         disk,
-        directory,
+        catalog,
         Buckets(disk.tables, disk.clock, SystemEntropy(), holds_items=no_k2v_items),
-        AccessKeys(disk.tables, directory, disk.clock, SystemEntropy()),
+        AccessKeys(disk.tables, catalog, disk.clock, SystemEntropy()),
     )
     await disk.close()

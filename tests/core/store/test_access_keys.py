@@ -21,10 +21,10 @@ __all__ = ["office"]
 async def test_a_new_key_has_no_right(office: Office) -> None:
     key = await office.keys.create("backup")
     check_access_key(key.id, key.secret)
-    found = office.directory.key(key.id)
+    found = office.catalog.key(key.id)
     assert found == key
     assert (found.name.value, found.create_bucket.value) == ("backup", False)
-    assert not found.expired(office.disk.clock.now_us() // 1000 + 10**15)
+    assert not found.expired(office.disk.clock.now_ms() + 10**15)
 
 
 async def test_keys_differ(office: Office) -> None:
@@ -37,7 +37,7 @@ async def test_an_imported_key_is_as_given_and_never_replaced(office: Office) ->
     await office.keys.import_key("minioadmin", "s" * 16, "old one")
     with pytest.raises(KeyAlreadyExists):
         await office.keys.import_key("minioadmin", "t" * 16, "other")
-    found = office.directory.key("minioadmin")
+    found = office.catalog.key("minioadmin")
     assert found is not None
     assert (found.secret, found.name.value) == ("s" * 16, "old one")
     with pytest.raises(InvalidArgument):
@@ -46,16 +46,16 @@ async def test_an_imported_key_is_as_given_and_never_replaced(office: Office) ->
 
 async def test_a_key_is_renamed_allowed_and_expires(office: Office) -> None:
     key = await office.keys.create("old")
-    now_ms = office.disk.clock.now_us() // 1000
+    now_ms = office.disk.clock.now_ms()
     await office.keys.rename(key.id, "new")
     await office.keys.allow_create_bucket(key.id, True)
     await office.keys.set_expiration(key.id, now_ms + 10)
-    found = office.directory.key(key.id)
+    found = office.catalog.key(key.id)
     assert found is not None
     assert (found.name.value, found.create_bucket.value) == ("new", True)
     assert (found.expired(now_ms + 9), found.expired(now_ms + 10)) == (False, True)
     await office.keys.set_expiration(key.id, None)
-    assert not office.directory.access_keys()[0].expired(now_ms + 10)
+    assert not office.catalog.access_keys()[0].expired(now_ms + 10)
     for change in (office.keys.rename("GKx", ""), office.keys.set_expiration("GKx", 1)):
         with pytest.raises(NoSuchAccessKey):
             await change
@@ -67,13 +67,13 @@ async def test_a_deleted_key_takes_its_rights_and_names_along(office: Office) ->
     await office.buckets.allow(bucket_id, other, Permission.READ)
     await office.buckets.add_local_alias(bucket_id, key, "mine")
     await office.keys.delete(key)
-    bucket = office.directory.bucket_by_id(bucket_id)
+    bucket = office.catalog.bucket_by_id(bucket_id)
     assert list(bucket.keys.items()) == [(other, int(Permission.READ))]
     assert list(bucket.local_aliases.items()) == []
     assert list(bucket.aliases.items()) == [("photos", True)]
-    assert office.directory.key(key) is None
+    assert office.catalog.key(key) is None
     with pytest.raises(NoSuchBucket):
-        office.directory.resolve("mine", key)
+        office.catalog.resolve("mine", key)
     with pytest.raises(NoSuchAccessKey):
         await office.keys.delete(key)
     with pytest.raises(KeyAlreadyExists):

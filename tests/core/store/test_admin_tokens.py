@@ -25,7 +25,7 @@ from tests.core.tables_on_disk import TablesOnDisk
 @dataclass
 class Desk:
     disk: TablesOnDisk
-    directory: CatalogCache
+    catalog: CatalogCache
     tokens: AdminTokens
     hashed: list[bytes]
     """The secrets that were hashed for verification."""
@@ -34,7 +34,7 @@ class Desk:
 @pytest.fixture
 async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
     disk = await TablesOnDisk.open(tmp_path)
-    directory = await CatalogCache.load(disk.tables)
+    catalog = await CatalogCache.load(disk.tables)
     hashed: list[bytes] = []
     plain = password_hash._matches
 
@@ -44,9 +44,9 @@ async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
     monkeypatch.setattr(password_hash, "_matches", counted)
     verbs = AdminTokens(
-        disk.tables, directory, PasswordHasher(MemoryBudget(24 * MIB)), disk.clock, SystemEntropy()
+        disk.tables, catalog, PasswordHasher(MemoryBudget(24 * MIB)), disk.clock, SystemEntropy()
     )
-    yield Desk(disk, directory, verbs, hashed)
+    yield Desk(disk, catalog, verbs, hashed)
     await disk.close()
 
 
@@ -55,7 +55,7 @@ async def test_a_new_token_opens_and_its_secret_is_kept_nowhere(desk: Desk) -> N
     assert re.fullmatch(r"[0-9a-f]{24}\.[A-Za-z0-9_-]{43}", text)
     assert text.startswith(token.id) and token.hashed.startswith("$argon2id$v=19$m=16384,t=2,p=1$")
     assert token.scope.value == ["*"] and token.expiration_ms.value is None
-    assert await desk.tokens.verify(text) == token == desk.directory.admin_token(token.id)
+    assert await desk.tokens.verify(text) == token == desk.catalog.admin_token(token.id)
     (row,) = (await desk.disk.rows(Table.TOKEN)).values()
     assert text[25:].encode() not in row and text not in repr(token)
 
@@ -97,7 +97,7 @@ async def test_memory_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch) ->
 
 
 async def test_an_expired_token_opens_nothing(desk: Desk) -> None:
-    now_ms = desk.disk.clock.now_us() // 1000
+    now_ms = desk.disk.clock.now_ms()
     _, text = await desk.tokens.create(TokenChange(expires=True, expiration_ms=now_ms + 10))
     assert await desk.tokens.verify(text) is not None
     desk.disk.clock.us += 10_000
@@ -127,7 +127,7 @@ async def test_a_deleted_token_is_gone_also_after_a_restart(desk: Desk) -> None:
     with pytest.raises(NoSuchAdminToken):
         await desk.tokens.delete(token.id)
     again = await CatalogCache.load(desk.disk.tables)
-    assert again.admin_tokens() == [kept] == desk.directory.admin_tokens()
+    assert again.admin_tokens() == [kept] == desk.catalog.admin_tokens()
     assert again.admin_token(token.id) is None
 
 

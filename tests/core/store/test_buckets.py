@@ -59,10 +59,10 @@ def interrupt(
 async def test_a_key_creates_a_global_bucket_and_owns_it(office: Office) -> None:
     key = await office.key()
     bucket_id = await office.buckets.create_by_key("photos", key)
-    bucket = office.directory.resolve("photos")
+    bucket = office.catalog.resolve("photos")
     assert bucket.id == bucket_id
     assert bucket.permissions_of(key) == Permission.ALL
-    assert bucket.created_ms == office.disk.clock.now_us() // 1000
+    assert bucket.created_ms == office.disk.clock.now_ms()
 
 
 async def test_a_taken_name_says_whose_it_is(office: Office) -> None:
@@ -90,7 +90,7 @@ async def test_creation_needs_the_right_and_a_good_name(office: Office) -> None:
         await office.buckets.create_by_key("Photos", key)
     with pytest.raises(NoSuchAccessKey):
         await office.buckets.create_by_key("photos", "GKnobody")
-    assert office.directory.buckets() == []
+    assert office.catalog.buckets() == []
 
 
 async def test_of_many_creations_at_once_exactly_one_wins(office: Office) -> None:
@@ -101,7 +101,7 @@ async def test_of_many_creations_at_once_exactly_one_wins(office: Office) -> Non
     won = [result for result in results if isinstance(result, bytes)]
     assert len(won) == 1
     assert all(isinstance(r, BucketAlreadyExists) for r in results if r not in won)
-    assert [bucket.id for bucket in office.directory.buckets()] == won
+    assert [bucket.id for bucket in office.catalog.buckets()] == won
 
 
 async def test_a_name_taken_while_a_creation_waits_is_seen(
@@ -111,7 +111,7 @@ async def test_a_name_taken_while_a_creation_waits_is_seen(
     interrupt(monkeypatch, lambda: office.buckets.create_by_key("photos", other))
     with pytest.raises(BucketAlreadyExists):
         await office.buckets.create_by_key("photos", mine)
-    assert office.directory.resolve("photos").permissions_of(other) == Permission.ALL
+    assert office.catalog.resolve("photos").permissions_of(other) == Permission.ALL
 
 
 async def test_an_alias_given_while_a_creation_waits_is_seen(
@@ -122,7 +122,7 @@ async def test_an_alias_given_while_a_creation_waits_is_seen(
     interrupt(monkeypatch, lambda: office.buckets.add_alias(other, "photos"))
     with pytest.raises(BucketAlreadyExists):
         await office.buckets.create_by_key("photos", key)
-    assert office.directory.resolve("photos").id == other
+    assert office.catalog.resolve("photos").id == other
 
 
 async def test_a_grant_made_while_another_waits_is_kept(
@@ -132,7 +132,7 @@ async def test_a_grant_made_while_another_waits_is_kept(
     bucket_id = await office.buckets.create(global_alias="photos")
     interrupt(monkeypatch, lambda: office.buckets.allow(bucket_id, key, Permission.WRITE))
     await office.buckets.allow(bucket_id, key, Permission.READ)
-    rights = office.directory.bucket_by_id(bucket_id).permissions_of(key)
+    rights = office.catalog.bucket_by_id(bucket_id).permissions_of(key)
     assert rights == Permission.READ | Permission.WRITE
 
 
@@ -162,11 +162,11 @@ async def test_operators_create_with_any_names(office: Office) -> None:
     both = await office.buckets.create(
         global_alias="photos", local_alias=LocalAlias(key, "mine", Permission.WRITE)
     )
-    assert office.directory.bucket_by_id(bare).aliases.get("photos") is None
-    assert office.directory.resolve("photos").id == both
-    assert office.directory.resolve("mine", key).permissions_of(key) == Permission.WRITE
+    assert office.catalog.bucket_by_id(bare).aliases.get("photos") is None
+    assert office.catalog.resolve("photos").id == both
+    assert office.catalog.resolve("mine", key).permissions_of(key) == Permission.WRITE
     with pytest.raises(NoSuchBucket):
-        office.directory.resolve("mine")
+        office.catalog.resolve("mine")
     for taken in ({"global_alias": "photos"}, {"local_alias": LocalAlias(key, "mine")}):
         with pytest.raises(BucketAlreadyExists):
             await office.buckets.create(**taken)
@@ -181,17 +181,17 @@ async def test_names_are_added_and_removed_but_never_the_last(office: Office) ->
     await office.buckets.add_alias(bucket_id, "two")
     await office.buckets.remove_alias(bucket_id, "one")
     with pytest.raises(NoSuchBucket):
-        office.directory.resolve("one")
+        office.catalog.resolve("one")
     with pytest.raises(NotAllowedHere):
         await office.buckets.remove_alias(bucket_id, "two")
     await office.buckets.add_local_alias(bucket_id, key, "mine")
     await office.buckets.remove_alias(bucket_id, "two")
-    assert office.directory.resolve("mine", key).id == bucket_id
+    assert office.catalog.resolve("mine", key).id == bucket_id
     with pytest.raises(NotAllowedHere):
         await office.buckets.remove_local_alias(bucket_id, key, "mine")
     await office.buckets.add_alias(bucket_id, "one")
     await office.buckets.remove_local_alias(bucket_id, key, "mine")
-    assert office.directory.resolve("one", key).id == bucket_id
+    assert office.catalog.resolve("one", key).id == bucket_id
     with pytest.raises(NotAllowedHere):
         await office.buckets.remove_local_alias(bucket_id, key, "mine")
 
@@ -208,7 +208,7 @@ async def test_a_name_of_another_bucket_is_not_taken_over(office: Office) -> Non
     await office.buckets.delete(one)
     await office.buckets.add_alias(two, "one")
     await office.buckets.add_local_alias(two, key, "mine")
-    assert office.directory.resolve("mine", key).id == two
+    assert office.catalog.resolve("mine", key).id == two
 
 
 async def test_rights_are_added_and_taken_away(office: Office) -> None:
@@ -216,9 +216,9 @@ async def test_rights_are_added_and_taken_away(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.buckets.allow(bucket_id, key, Permission.READ | Permission.WRITE)
     await office.buckets.deny(bucket_id, key, Permission.WRITE | Permission.OWNER)
-    assert office.directory.bucket_by_id(bucket_id).permissions_of(key) == Permission.READ
+    assert office.catalog.bucket_by_id(bucket_id).permissions_of(key) == Permission.READ
     await office.buckets.deny(bucket_id, key, Permission.ALL)
-    assert office.directory.buckets_of(key) == []
+    assert office.catalog.buckets_of(key) == []
     with pytest.raises(NoSuchAccessKey):
         await office.buckets.allow(bucket_id, "GKnobody", Permission.READ)
     with pytest.raises(NoSuchBucket):
@@ -228,11 +228,11 @@ async def test_rights_are_added_and_taken_away(office: Office) -> None:
 async def test_settings_are_set_and_unset(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.buckets.configure(bucket_id, {"quotas": [10, None], "website": {"index": "i"}})
-    bucket = office.directory.bucket_by_id(bucket_id)
+    bucket = office.catalog.bucket_by_id(bucket_id)
     assert (bucket.quotas.value, bucket.website.value) == ([10, None], {"index": "i"})
     await office.buckets.configure(bucket_id, {"website": None})
-    assert office.directory.bucket_by_id(bucket_id).website.value is None
-    assert office.directory.bucket_by_id(bucket_id).quotas.value == [10, None]
+    assert office.catalog.bucket_by_id(bucket_id).website.value is None
+    assert office.catalog.bucket_by_id(bucket_id).quotas.value == [10, None]
 
 
 async def test_versioning_is_never_switched_off(office: Office) -> None:
@@ -255,12 +255,12 @@ async def test_an_empty_bucket_goes_with_all_its_names(office: Office) -> None:
     await office.buckets.delete(bucket_id)
     for name in ("one", "two", "mine"):
         with pytest.raises(NoSuchBucket):
-            office.directory.resolve(name, key)
+            office.catalog.resolve(name, key)
     with pytest.raises(NoSuchBucket):
         await office.buckets.delete(bucket_id)
     again = await office.buckets.create_by_key("one", key)
     assert again != bucket_id
-    assert office.directory.resolve("one").id == again
+    assert office.catalog.resolve("one").id == again
 
 
 async def test_deletion_by_a_key_takes_the_last_name_with_the_bucket(office: Office) -> None:
@@ -271,7 +271,7 @@ async def test_deletion_by_a_key_takes_the_last_name_with_the_bucket(office: Off
     await office.put_row(bucket_id, b"k", 1)
     await office.buckets.delete_by_key("mine", key)
     await office.buckets.delete_by_key("one", key)
-    assert office.directory.resolve("two", key).id == bucket_id
+    assert office.catalog.resolve("two", key).id == bucket_id
     with pytest.raises(BucketNotEmpty):
         await office.buckets.delete_by_key("two", key)
     with pytest.raises(NoSuchBucket):
@@ -293,7 +293,7 @@ async def test_tombstones_do_not_keep_the_bucket(office: Office) -> None:
     )
     await office.put_row(bucket_id, b"other", 3, removed=True)
     await office.buckets.delete(bucket_id)
-    assert office.directory.buckets() == []
+    assert office.catalog.buckets() == []
 
 
 @pytest.mark.parametrize("state", UploadState)
@@ -314,7 +314,7 @@ async def test_a_write_during_the_deletion_keeps_the_bucket(
     interrupt(monkeypatch, lambda: office.put_row(bucket_id, b"k", 1))
     with pytest.raises(BucketNotEmpty):
         await office.buckets.delete(bucket_id)
-    assert office.directory.resolve("photos").id == bucket_id
+    assert office.catalog.resolve("photos").id == bucket_id
 
 
 async def test_what_is_cleared_away_during_the_deletion_does_not_keep_the_bucket(
@@ -335,7 +335,7 @@ async def test_what_is_cleared_away_during_the_deletion_does_not_keep_the_bucket
 
     interrupt(monkeypatch, come_and_go)
     await office.buckets.delete(bucket_id)
-    assert office.directory.buckets() == []
+    assert office.catalog.buckets() == []
 
 
 async def test_deleted_by_two_at_once_one_succeeds(office: Office) -> None:
@@ -359,7 +359,7 @@ async def test_counters_follow_the_rows(office: Office) -> None:
 
 async def test_old_uploads_are_cleaned_up(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
-    now_ms = office.disk.clock.now_us() // 1000
+    now_ms = office.disk.clock.now_ms()
     await office.put_upload(bucket_id, b"old\x00", Upload(UploadState.OPEN, now_ms - 5000, "GK"))
     await office.put_upload(bucket_id, b"new", Upload(UploadState.OPEN, now_ms - 100, "GK"))
     await office.put_upload(bucket_id, b"done", Upload(UploadState.COMPLETED, 0, "GK"))

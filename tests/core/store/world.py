@@ -31,6 +31,7 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row, rest_of
+from garage_lite.core.ports import Clock
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
@@ -84,7 +85,7 @@ class Bytes:
         return Checksum(names[0], digests[names[0]]) if names else None
 
 
-class TestClock:
+class TestClock(Clock):
     """A clock that starts at a fixed time and advances by one microsecond on each read."""
 
     __test__ = False

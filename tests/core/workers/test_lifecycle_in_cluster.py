@@ -50,7 +50,7 @@ async def make_bucket(node: Node, versioning: Versioning) -> BucketId:
 
 
 async def put(node: Node, key: bytes, content: bytes) -> None:
-    bucket = await node.directory.find(NAME)
+    bucket = await node.catalog.find(NAME)
     await node.objects.put(PutRequest(bucket, key, Bytes(content)))
 
 
@@ -59,7 +59,7 @@ async def one_run(node: Node) -> str:
     store = LifecycleServices(node.tables, node.objects, node.uploads)
     worker = LifecycleWorker(
         store,
-        node.directory,
+        node.catalog,
         Memory(),
         Calendar(DAY_S * 1000),
         node.platform.clock,
@@ -73,7 +73,7 @@ async def one_run(node: Node) -> str:
 
 async def found(w: BlockCluster, number: int, key: bytes) -> bool:
     async def look(node: Node) -> bool:
-        bucket = await node.directory.find(NAME)
+        bucket = await node.catalog.find(NAME)
         try:
             await node.objects.head(bucket.id, key)
         except NoSuchKey:

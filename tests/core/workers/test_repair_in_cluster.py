@@ -40,7 +40,7 @@ async def plant(w: BlockCluster, numbers: Sequence[int], rows: Sequence[Change])
 
     async def work(node: Node) -> None:
         store = node.storage.blocks.store
-        await store.replica.apply(rows, store.clock.now_us() // 1000, None, False)
+        await store.replica.apply(rows, store.clock.now_ms(), None, False)
 
     for number in numbers:
         await w.cluster.nodes[number].run(work)
@@ -50,7 +50,7 @@ async def ended(node: Node) -> WorkerStatus:
     """Wait for the most recently added worker to finish, and return its status."""
     async with asyncio.timeout(3000):
         while (  # noqa: ASYNC110 - its end is no event
-            status := node.background.runner.status()[-1]
+            status := node.workers.runner.status()[-1]
         ).state is not WorkerState.DONE:
             await asyncio.sleep(20)
     return status
@@ -62,7 +62,7 @@ async def repair(w: BlockCluster, number: int, kind: type[VersionRepair | BlockR
     async def work(node: Node) -> int:
         assert quorums_intersect(node.layout.lookup)
         worker = RepairWorker(kind(node.tables), node.tables, node.platform.clock)
-        node.background.runner.add(worker)
+        node.workers.runner.add(worker)
         assert (await ended(node)).errors == 0
         return worker.fixed
 
@@ -128,13 +128,13 @@ def test_without_a_quorum_nothing_is_taken_away() -> None:
 
             async def work(node: Node) -> RepairWorker:
                 worker = RepairWorker(VersionRepair(node.tables), node.tables, node.platform.clock)
-                node.background.runner.add(worker)
+                node.workers.runner.add(worker)
                 return worker
 
             worker = await w.cluster.nodes[2].run(work)
             w.cluster.isolate([2])
             await asyncio.sleep(900)
-            assert w.node(2).background.runner.status()[-1].errors > 2
+            assert w.node(2).workers.runner.status()[-1].errors > 2
             assert worker.fixed == 0 and is_live(w, 2, ROWS[1].key)
             await w.cluster.mend()
             await ended(w.node(2))

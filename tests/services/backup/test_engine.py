@@ -132,7 +132,7 @@ async def test_a_node_that_went_back_in_time_reuses_file_numbers_safely():
         await node.put(x=b"2222")
         await node.node.metadata.flush()
         assert "holds a newer backup" in (await node.back_up()).generation.problems[0]
-        await node.node.background.losses.accept(set(LossKind))
+        await node.node.workers.losses.accept(set(LossKind))
         await node.back_up()
     assert await restored(twin) == {**OBJECTS, "x": b"2222"}
 
@@ -469,7 +469,7 @@ async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
     host = SimHost()
 
     def now_ms():
-        return host.clock.now_us() // 1000
+        return host.clock.now_ms()
 
     async with host.running() as node, in_background(node.service.run_schedule()):
         await node.put(a=content(1))
@@ -523,7 +523,7 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
         await asyncio.sleep(2 * HOUR)
         assert Folder(other.files, "/usb/hourly").finished_index().generations[1] == newer
         assert other.contents("/usb/hourly/blocks") == blocks
-        await node.node.background.losses.accept(set(LossKind))
+        await node.node.workers.losses.accept(set(LossKind))
         await asyncio.sleep(HOUR)
         (only,) = Folder(other.files, "/usb/hourly").finished_index().generations
         assert only.is_complete and only.summary.objects == 1
@@ -627,7 +627,7 @@ async def test_a_snapshot_holds_blocks_across_a_restart(end, monkeypatch):
     host = SimHost()
     async with host.running() as node:
         await node.put(a=content(1))
-        await node.node.background.snapshot_hold.begin()
+        await node.node.workers.snapshot_hold.begin()
         await node.delete("a")
     async with host.running() as node:
         files = node.node.storage.blocks.store.files

@@ -46,7 +46,7 @@ async def put(host, **objects):
 
 async def accept(host):
     async with host.running() as node:
-        assert await node.node.background.losses.accept(set(LossKind))
+        assert await node.node.workers.losses.accept(set(LossKind))
 
 
 async def lose_an_object(host, kind=LossKind.ROWS_LOST):

@@ -142,9 +142,9 @@ class Running:
         self.service = BackupService(host, node, "attic", node.config.metadata_dir)
 
     async def bucket(self):
-        if not self.node.directory.buckets():
+        if not self.node.catalog.buckets():
             await self.node.buckets.create(global_alias="photos")
-        return self.node.directory.resolve("photos")
+        return self.node.catalog.resolve("photos")
 
     async def put(self, **objects):
         bucket = await self.bucket()

@@ -61,7 +61,7 @@ async def test_the_backoff_survives_a_restart(tmp_path):
         await service.change(lambda _: SETTINGS)
         first = await outcome(service)
     assert first.record.error.startswith("The certificate authority's rate limit was reached.")
-    assert first.due_ms > SystemClock().now_us() // 1000 + 2 * HOUR_MS
+    assert first.due_ms > SystemClock().now_ms() + 2 * HOUR_MS
     environment = await until((tmp_path / "env").read_text)
     assert "LD_LIBRARY_PATH" not in environment and "GARAGE_" not in environment
     async with running(tmp_path, RATE_LIMITED) as service:

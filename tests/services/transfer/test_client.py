@@ -222,7 +222,7 @@ async def test_blanks_are_signed_as_they_are_if_the_server_insists(w):
 
     w.proxy.inject(like_garage, method="PUT", times=ALWAYS)
     now_us = w.clock.now_us()
-    stopped = SimpleNamespace(now_us=lambda: now_us)
+    stopped = SimpleNamespace(now_us=lambda: now_us, now_ms=lambda: now_us // 1000)
     async with S3Client(w.endpoint, stopped, backoff=QUICK) as client:
         assert await client.put("bucket", "k", b"", 0, {"x-amz-meta-a": "b  c"}) == "e"
     assert len(signatures) == 2

@@ -68,7 +68,7 @@ VERBS: list[Verb] = [put_small, put_big, put_if, copy, begin_upload, insert]
 async def made(cluster: Cluster, name: str) -> Bucket:
     await at(cluster, 0, lambda node: node.buckets.create(global_alias=name))
     await asyncio.sleep(2)
-    return await at(cluster, 0, lambda node: node.directory.find(name))
+    return await at(cluster, 0, lambda node: node.catalog.find(name))
 
 
 async def holds_anything(cluster: Cluster, bucket: Bucket) -> bool:

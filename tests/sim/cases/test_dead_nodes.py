@@ -22,7 +22,7 @@ def play(drive, spare=3):
 
 
 def obstacles(run, number):
-    found = run.cluster.nodes[number].running.background.dead_nodes.obstacles()
+    found = run.cluster.nodes[number].running.workers.dead_nodes.obstacles()
     return {node.number: found[node.id] for node in run.cluster.nodes if node.id in found}
 
 
@@ -162,7 +162,7 @@ def test_every_block_has_its_copies_when_no_node_is_catching_up_after_a_change()
         await change(run, (0, 1, 3))
         await skip(run, 0, allow=False)
         await settled(run)
-        workers = [node.running.background for node in run.cluster.up()]
+        workers = [node.running.workers for node in run.cluster.up()]
         await run.cluster.until(lambda: not any(one.is_catching_up() for one in workers))
         assert not await without_blocks(run)
 
@@ -176,7 +176,7 @@ def test_a_retired_node_is_drained_only_when_its_block_has_two_other_copies():
         )
         assert (await run.client("client", 0).put("key", of_size(run, 3))).outcome is Outcome.OK
         await change(run, (0, 1, 3))
-        await run.cluster.until(lambda: run.cluster.nodes[2].running.background.drain.empty, 600)
+        await run.cluster.until(lambda: run.cluster.nodes[2].running.workers.drain.empty, 600)
         assert stored_blocks(run.cluster.nodes[0]) and stored_blocks(run.cluster.nodes[3])
 
     play(drive, spare=1)

@@ -26,7 +26,7 @@ from tests.sim.harness.convergence import raw_rows
 
 def queue_of(node: SimNode) -> ResyncQueue:
     assert node.running is not None
-    return node.running.background.resync
+    return node.running.workers.resync
 
 
 async def missed(cluster: Cluster, count: int, size: int) -> ResyncQueue:
@@ -71,8 +71,8 @@ def test_big_blocks_are_fetched_one_by_one(older_peers: bool) -> None:
 def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) -> None:
     async def test(cluster: Cluster) -> None:
         for number in limited:
-            await at(cluster, number, lambda n: n.background.variables.set(RESYNC_BANDWIDTH, "5K"))
-        await at(cluster, 2, lambda n: n.background.variables.set(RESYNC_WORKER_COUNT, workers))
+            await at(cluster, number, lambda n: n.workers.variables.set(RESYNC_BANDWIDTH, "5K"))
+        await at(cluster, 2, lambda n: n.workers.variables.set(RESYNC_WORKER_COUNT, workers))
         queue = await missed(cluster, 40, 15_000)
         await cluster.until(lambda: len(stored_blocks(cluster.nodes[2])) == 40, 600)
         assert queue.received > 30 and not queue.failed
@@ -146,7 +146,7 @@ def test_a_new_node_says_that_it_catches_up_until_it_has_all(size: int) -> None:
     async def test(cluster: Cluster) -> None:
         def behind() -> list[int]:
             running = [(one.number, one.running) for one in cluster.nodes]
-            return [number for number, node in running if node and node.background.is_catching_up()]
+            return [number for number, node in running if node and node.workers.is_catching_up()]
 
         await asyncio.sleep(30)
         await at(cluster, 0, lambda node: put_many(node, 40, size))
@@ -154,7 +154,7 @@ def test_a_new_node_says_that_it_catches_up_until_it_has_all(size: int) -> None:
         await cluster.nodes[2].stop()
         new = cluster.add_node()
         await new.start()
-        await new.run(lambda node: node.background.variables.set(RESYNC_BANDWIDTH, "1K"))
+        await new.run(lambda node: node.workers.variables.set(RESYNC_BANDWIDTH, "1K"))
         assert not behind()
         rows = cluster.network.hold(lambda node, called, _: called == HASHES)
         await cluster.change_layout(0, [0, 1, 3])

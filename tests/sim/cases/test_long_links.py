@@ -118,7 +118,7 @@ def test_old_versions_of_many_keys_expire_side_by_side() -> None:
         walk = LifecycleScan(
             LifecycleServices(node.tables, node.objects, node.uploads), bucket, Calendar()
         )
-        return (await walk.step(None, node.storage.now_ms() + 3 * DAY_MS)).expired
+        return (await walk.step(None, node.storage.clock.now_ms() + 3 * DAY_MS)).expired
 
     async def test(cluster: Cluster) -> None:
         for _ in range(2):

@@ -77,7 +77,7 @@ async def on(sim: SimNode, call: Callable[[Node], object]) -> None:
 async def start(sim: SimNode, seconds: float = 15) -> None:
     """Start a node as the server does, and let its checks finish."""
     await sim.start()
-    await on(sim, lambda node: node.background.check_presence())
+    await on(sim, lambda node: node.workers.check_presence())
     await asyncio.sleep(seconds)
 
 
@@ -87,7 +87,7 @@ async def restart(sim: SimNode) -> None:
 
 
 async def accept(sim: SimNode) -> None:
-    await sim.run(lambda node: node.background.losses.accept(set(LossKind)))
+    await sim.run(lambda node: node.workers.losses.accept(set(LossKind)))
 
 
 async def put_all(sim: SimNode, numbers: range, size: int = BLOCK) -> None:
@@ -249,11 +249,11 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
         newest = contents(sim.files, METALOG)
         put_back(sim.files, saved)
         await start(sim)
-        background = running(sim).background
-        assert background.losses.tracker.kept == (4, 4 * BLOCK)
-        await sim.run(lambda _: background.scrub.command("start"))
-        repair = BlockCountRepair(background.store, background.resync)
-        await on(sim, lambda _: background.runner.add(repair))
+        workers = running(sim).workers
+        assert workers.losses.tracker.kept == (4, 4 * BLOCK)
+        await sim.run(lambda _: workers.scrub.command("start"))
+        repair = BlockCountRepair(workers.store, workers.resync)
+        await on(sim, lambda _: workers.runner.add(repair))
         await asyncio.sleep(PAST_DELAYS)
         assert repair.counted
         await go_back(sim, newest)
@@ -280,7 +280,7 @@ def test_a_deletion_keeps_blocks_that_newer_metadata_needs() -> None:
         await start(sim)
         await delete(sim, 0)
         await asyncio.sleep(PAST_DELAYS)
-        assert running(sim).background.losses.tracker.kept == (1, BLOCK)
+        assert running(sim).workers.losses.tracker.kept == (1, BLOCK)
         await go_back(sim, newest)
         assert await get(sim, 0) == content(0, BLOCK)
 
@@ -319,8 +319,8 @@ def test_holes_are_missing_blocks(size: int) -> None:
         await sim.stop()
         put_back(sim.files, saved)
         await sim.start()
-        assert running(sim).background.is_checking()
-        await cluster.until(lambda: not running(sim).background.is_checking())
+        assert running(sim).workers.is_checking()
+        await cluster.until(lambda: not running(sim).workers.is_checking())
         await asyncio.sleep(5)
         assert (kinds(sim), named(sim)) == ({OLDER, MISSING}, {2})
 
@@ -412,11 +412,11 @@ def test_a_damaged_log_is_a_loss_on_a_single_node(caplog: pytest.LogCaptureFixtu
         await asyncio.sleep(60)
         await restart(sim)
         assert kinds(sim) == {LossKind.DAMAGED_WAL}
-        paused = [one.name for one in running(sim).background.runner.status() if is_paused(one)]
+        paused = [one.name for one in running(sim).workers.runner.status() if is_paused(one)]
         assert {"Tombstone worker", "Lost upload worker", "object lifecycle worker"} < {*paused}
         await accept(sim)
         await asyncio.sleep(5)
-        assert not any(map(is_paused, running(sim).background.runner.status()))
+        assert not any(map(is_paused, running(sim).workers.runner.status()))
         await restart(sim)
         assert not (kinds(sim) or running(sim).metadata.status().damage)
         assert any(name.endswith(".damaged") for name in sim.files.names(METALOG))
@@ -448,7 +448,7 @@ def test_what_the_peers_restore_is_no_loss(harm: str) -> None:
         assert [loss.is_final for loss in running(sim).losses.open] == [False]
         await start(third)
         await cluster.until(lambda: not kinds(sim), 300)
-        assert running(sim).background.losses.tracker.last_recovery is not None
+        assert running(sim).workers.losses.tracker.last_recovery is not None
         await restart(sim)
         assert not kinds(sim)
 
@@ -507,7 +507,7 @@ def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
             await start(each)
         await asyncio.sleep(300)
         assert named(sim) == ({5} if copies_lost == 3 else set())
-        recovery = running(sim).background.losses.tracker.last_recovery
+        recovery = running(sim).workers.losses.tracker.last_recovery
         assert (recovery and recovery[1]) == (None if copies_lost == 3 else "missing blocks: 1")
 
     simulate(test, nodes=3, copies=3)
@@ -540,7 +540,7 @@ def test_listed_objects_whose_rows_are_gone_are_named() -> None:
         assert unreadable(sim) == (0, set())
 
     def unreadable(sim: SimNode) -> tuple[int, set[int]]:
-        count, names = running(sim).background.losses.unreadable()
+        count, names = running(sim).workers.losses.unreadable()
         return count, {int(name.rpartition("/")[2]) for name in names}
 
     simulate(test)

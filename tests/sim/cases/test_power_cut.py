@@ -150,7 +150,7 @@ async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None
 async def check_nothing_left_over(node: Node) -> None:
     """Check that no pending data or cascade remains, and that every block file is referenced or
     queued for deletion. A block that was appended just before the cut is found by the scrub."""
-    scrub = node.background.scrub
+    scrub = node.workers.scrub
     await scrub.command("start")
     async with asyncio.timeout(600):
         while scrub.state.phase is not ScrubPhase.WAITING:  # noqa: ASYNC110
@@ -159,7 +159,7 @@ async def check_nothing_left_over(node: Node) -> None:
     for table in (Table.PENDING, Table.CASCADE):
         async for keys, _ in tables.scan(bytes((table,)), bytes((table + 1,))):
             raise AssertionError(f"{len(keys)} rows of {table.name} are left")
-    store = node.background.store
+    store = node.workers.store
     async for copy in walk(store):
         refs = await tables.with_prefix(block_refs_prefix(copy.name.block))
         live = any(not BlockRef.decode(value).deleted for _, value in refs)
@@ -174,9 +174,9 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
     key = load_or_create_node_key(files, "/node/meta", world.entropy)
     async with running_node(config(), key, world, LOG_FILE_BYTES, PACK_BYTES) as node:
         await node.layout.use_single_node(10**9)
-        if not node.directory.buckets():
+        if not node.catalog.buckets():
             await node.buckets.create(global_alias="photos")
-        bucket = node.directory.resolve("photos")
+        bucket = node.catalog.resolve("photos")
         await check(node, bucket, keys)
         await asyncio.sleep(8)  # longer than the cascade worker waits for readers
         await check_nothing_left_over(node)

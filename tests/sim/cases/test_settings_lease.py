@@ -41,8 +41,8 @@ class Scene:
 
     async def may_read(self, number: int) -> bool:
         async def ask(node: Node) -> bool:
-            await node.directory.ensure_fresh()
-            bucket = node.directory.bucket_by_id(self.bucket)
+            await node.catalog.ensure_fresh()
+            bucket = node.catalog.bucket_by_id(self.bucket)
             return Permission.READ in bucket.permissions_of(self.key)
 
         return await self.cluster.nodes[number].run(ask)

@@ -304,7 +304,7 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
         await limit(sim)
         await put(sim, 0)
         of_deleted = set(stored_blocks(sim))
-        await sim.run(lambda node: node.background.snapshot_hold.begin())
+        await sim.run(lambda node: node.workers.snapshot_hold.begin())
         await delete(sim, 0)
         await asyncio.sleep(2 * MINUTE)
         assert set(stored_blocks(sim)) == of_deleted

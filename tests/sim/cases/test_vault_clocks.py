@@ -30,7 +30,7 @@ class FastClock(SimClock):
 async def fill(node):
     made = await node.buckets.create(global_alias="vault", object_lock=True)
     version = await node.objects.put(
-        PutRequest(await node.directory.find("vault"), b"k", Bytes(b"x"))
+        PutRequest(await node.catalog.find("vault"), b"k", Bytes(b"x"))
     )
     await node.buckets.set_object_lock(made, DefaultRetention(LockMode.COMPLIANCE, 5))
     rules = build_document([{"id": VAULT_RULE, "enabled": True, "abort_days": 7}])
@@ -49,7 +49,7 @@ def test_no_clocks_shorten_the_days(stepping, restart):
 
         async def delete(version_id=None):
             async def work(node):
-                await node.objects.delete(await node.directory.find("vault"), b"k", version_id)
+                await node.objects.delete(await node.catalog.find("vault"), b"k", version_id)
 
             await cluster.nodes[0].run(work)
 

@@ -60,7 +60,7 @@ class Scene:
     async def begin(self) -> None:
         async def make(node: Node) -> Bucket:
             bucket_id = await node.buckets.create(global_alias="photos")
-            bucket = node.directory.bucket_by_id(bucket_id)
+            bucket = node.catalog.bucket_by_id(bucket_id)
             for key in (KEY, b"other"):
                 await node.objects.put(PutRequest(bucket, key, Bytes(bytes(50_001))))
             return bucket
@@ -153,7 +153,7 @@ def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> 
 def test_what_is_suspended_meanwhile_takes_the_null_version_alone(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
         await scene.set(1, Versioning.ENABLED)
-        enabled = await scene.at(0, lambda node: node.directory.find("photos"))
+        enabled = await scene.at(0, lambda node: node.catalog.find("photos"))
         await scene.at(0, lambda node: put_small(node, enabled))
         await scene.set(1, Versioning.SUSPENDED)
         await scene.at(
@@ -186,7 +186,7 @@ class Busy:
                 await asyncio.sleep(0.5)
 
     async def _put(self, node: Node) -> None:
-        bucket = await node.directory.find("photos")
+        bucket = await node.catalog.find("photos")
         await asyncio.sleep(self.chance.uniform(0, 3))
         content = self.chance.randbytes(self.chance.choice([20, 9_000]))
         version = await node.objects.put(PutRequest(bucket, KEY, Bytes(content)))
@@ -230,7 +230,7 @@ def test_a_change_that_did_not_get_far_is_finished_by_whoever_meets_it(verb: Ver
         assert [version.null for version in await scene.versions(1)] == [False, True]
         await asyncio.sleep(60)
         for number in range(3):
-            bucket = await scene.at(number, lambda node: node.directory.find("photos"))
+            bucket = await scene.at(number, lambda node: node.catalog.find("photos"))
             assert bucket.versioning == enabled
 
     play(act)
@@ -241,7 +241,7 @@ def name_of(scene: Scene, number: int) -> str:
 
 
 async def state_of(scene: Scene) -> int:
-    return (await scene.at(1, lambda node: node.directory.find("photos"))).versioning.value
+    return (await scene.at(1, lambda node: node.catalog.find("photos"))).versioning.value
 
 
 @pytest.mark.parametrize("is_frozen", [False, True])

@@ -99,14 +99,14 @@ def _of_blocks(node: Node) -> Iterator[Level]:
     for permits in (service.incoming, service.outgoing, service.background):
         yield ("bytes of blocks beyond the permits", -permits.free, 0)
         yield ("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
-    resync = node.background.resync
+    resync = node.workers.resync
     yield ("blocks resynced at once", len(resync._busy), BATCH_BLOCKS_MAX + RESYNC_WORKERS_MAX - 1)
     yield ("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
     yield ("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
 
 
 def _workers(node: Node, kind: type[Any]) -> list[Any]:
-    runner: Any = node.background.runner
+    runner: Any = node.workers.runner
     return [entry.worker for entry in runner._entries if isinstance(entry.worker, kind)]
 
 

@@ -349,9 +349,9 @@ class Client:
         """Return the access keys that this client's node currently allows to read the bucket."""
 
         async def usable(node: Node) -> list[str]:
-            await node.directory.ensure_fresh()
-            bucket = node.directory.bucket_by_id(self.bucket.id)
-            keys = [key.id for key in node.directory.access_keys()]
+            await node.catalog.ensure_fresh()
+            bucket = node.catalog.bucket_by_id(self.bucket.id)
+            keys = [key.id for key in node.catalog.access_keys()]
             return [key for key in keys if Permission.READ in bucket.permissions_of(key)]
 
         return await self._run(self._aside("use"), usable) or []

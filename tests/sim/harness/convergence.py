@@ -71,7 +71,7 @@ async def at_rest(run: Run) -> None:
         if node.running is not None:
             rows |= raw_rows(node.running, bytes((Table.OBJECT,)), bytes((_LOCAL,)))
             rows |= raw_rows(node.running, *(bytes((Table.REF_CHECK + n,)) for n in (0, 1)))
-    run.wrong += left_over(rows, int(run.cluster.nodes[0].clock.now_us() // 1000))
+    run.wrong += left_over(rows, int(run.cluster.nodes[0].clock.now_ms()))
 
 
 async def _differences(run: Run) -> list[str]:
@@ -92,7 +92,7 @@ def unsettled_layouts(run: Run) -> list[str]:
 async def _scrub(node: Node) -> None:
     """Start a scrub, which finds blocks that were written just before a crash and have no
     reference."""
-    await node.background.scrub.command("start")
+    await node.workers.scrub.command("start")
 
 
 def broken_indexes(run: Run) -> list[str]:
@@ -200,7 +200,7 @@ async def without_blocks(run: Run) -> list[str]:
 
 
 async def block_files(node: Node) -> set[BlockHash]:
-    store = node.background.store
+    store = node.workers.store
     found = {copy.name.block async for copy in walk(store)}
     return {block for block in found if store.files.has(block)}  # some were deleted meanwhile
 

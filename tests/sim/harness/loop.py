@@ -24,6 +24,8 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Any, Final, TypeVar
 
+from garage_lite.core.ports import Clock
+
 T = TypeVar("T")
 
 TURNS_MAX: Final = 2_000_000
@@ -382,7 +384,7 @@ def _run(main: Coroutine[Any, Any, T], seed: int) -> T:
         loop.close()
 
 
-class SimClock:
+class SimClock(Clock):
     """A `Clock` based on the loop's virtual time. `skew_us` offsets its wall clock."""
 
     def __init__(self, skew_us: int = 0) -> None:

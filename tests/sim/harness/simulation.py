@@ -141,7 +141,7 @@ def _vary_disks(cluster: Cluster, *, with_trials: bool) -> None:
 
 
 def _bucket(node: Node | None) -> Bucket | None:
-    names = {} if node is None else {b.id: b for b in node.directory.buckets()}
+    names = {} if node is None else {b.id: b for b in node.catalog.buckets()}
     return next(iter(names.values()), None)
 
 

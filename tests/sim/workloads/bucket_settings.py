@@ -41,8 +41,8 @@ class Operator(Client):
         operations = [self._begin(Kind.GET, name) for name in SETTINGS]
 
         async def read(node: Node) -> list[int | None]:
-            await node.directory.ensure_fresh()
-            bucket = node.directory.bucket_by_id(self.bucket.id)
+            await node.catalog.ensure_fresh()
+            bucket = node.catalog.bucket_by_id(self.bucket.id)
             documents = [getattr(bucket, name).value for name in SETTINGS]
             return [None if document is None else document[0] for document in documents]
 

@@ -34,7 +34,7 @@ async def two_completions(run: Run) -> None:
     if chance.random() < 0.5:
         await first.run(lambda node: node.buckets.set_versioning(run.bucket.id, Versioning.ENABLED))
     await asyncio.sleep(2)
-    bucket = await first.run(lambda node: node.directory.find("photos"))
+    bucket = await first.run(lambda node: node.catalog.find("photos"))
     upload, _ = await first.run(
         lambda node: node.uploads.create(CreateUploadRequest(bucket, KEY, "GK"))
     )

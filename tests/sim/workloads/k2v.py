@@ -220,9 +220,9 @@ def _has_its_rows(node: SimNode) -> bool:
     """
     if node.running is None:
         return False
-    background = node.running.background
+    workers = node.running.workers
     # After a restart, a node also leaves reads to the others until a peer has confirmed its store.
-    return background._recovering.confirmed and not background.is_recovering()
+    return workers._recovering.confirmed and not workers.is_recovering()
 
 
 async def _agree(run: Run, client: K2vClient, name: Name) -> None:

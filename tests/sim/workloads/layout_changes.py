@@ -38,7 +38,7 @@ async def skip(run, by, *, allow):
 
     async def command(node):
         number = node.layout.history.current.number
-        return await node.background.dead_nodes.skip(number, allow_missing_data=allow)
+        return await node.workers.dead_nodes.skip(number, allow_missing_data=allow)
 
     operator = run.cluster.nodes[by]
     await run.cluster.until(lambda: len(operator.running.layout.history.active) > 1)
@@ -138,7 +138,7 @@ async def an_upload_is_refused(run):
     await settled(run)
     await asyncio.sleep(120)
     for node in run.cluster.up():
-        for block, _ in await node.run(lambda running: failed_entries(running.background.store)):
+        for block, _ in await node.run(lambda running: failed_entries(running.workers.store)):
             run.wrong.append(f"node {node.number} reports block {block.hex()} as missing")
     stored = {name for node in run.cluster.up() for name in stored_blocks(node)}
     table = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
@@ -155,10 +155,10 @@ async def the_first_replicas_retire(run):
     await change(run, (4, 5, 6))
     await settled(run)
     for node in run.cluster.nodes[:4]:
-        await run.cluster.until(lambda n=node: n.running.background.drain.empty, SETTLE_SECONDS)
+        await run.cluster.until(lambda n=node: n.running.workers.drain.empty, SETTLE_SECONDS)
         await node.stop()
     rows = {}
     for node in run.cluster.up():
         for table in (Table.BLOCK_REF, Table.PENDING, Table.REF_CHECK):
             rows |= raw_rows(node.running, bytes((table,)), bytes((table + 1,)))
-    run.wrong += left_over(rows, run.cluster.nodes[0].clock.now_us() // 1000)
+    run.wrong += left_over(rows, run.cluster.nodes[0].clock.now_ms())

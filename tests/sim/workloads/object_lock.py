@@ -79,7 +79,7 @@ class _Locks:
             await self.insist(self.put)
 
     async def put(self, node: Node, guard: WriteCondition | None = None) -> None:
-        bucket = await node.directory.find(BUCKET)
+        bucket = await node.catalog.find(BUCKET)
         if not may_hold_locks(bucket):
             self.stale = bucket
         body = Bytes(self.run.random.randbytes(self.run.random.choice((20, 20, 9000))))
@@ -91,13 +91,13 @@ class _Locks:
 
     async def retain(self, node: Node, version: ObjectVersion) -> None:
         """Ask for a random date, which may try to shorten the retention."""
-        until_ms = SimClock().now_us() // 1000 + self.run.random.randrange(2, 20) * HOUR_MS
+        until_ms = SimClock().now_ms() + self.run.random.randrange(2, 20) * HOUR_MS
         retention, name = Retention(LockMode.COMPLIANCE, until_ms), version.version_id
         await node.objects.set_retention(await _bucket(node), KEY, name, retention, bypass=True)
         self.until[name] = max(until_ms, self.until.get(name, 0))
 
     async def retain_briefly(self, node: Node, version: ObjectVersion) -> None:
-        retention = Retention(LockMode.COMPLIANCE, SimClock().now_us() // 1000 + 1000)
+        retention = Retention(LockMode.COMPLIANCE, SimClock().now_ms() + 1000)
         await node.objects.set_retention(await _bucket(node), KEY, version.version_id, retention)
 
     async def hold(self, node: Node, version: ObjectVersion) -> None:
@@ -154,7 +154,7 @@ class _Locks:
 
 
 async def _bucket(node: Node) -> Bucket:
-    return await node.directory.find(BUCKET)
+    return await node.catalog.find(BUCKET)
 
 
 async def races(run: Run) -> None:
@@ -226,7 +226,7 @@ async def clocks_are_set_forward(run: Run) -> None:
 async def a_retention_ends(run: Run) -> None:
     """A version can be deleted after its date, also while a node is down."""
     locks, version = await _prepared(run)
-    retention = Retention(LockMode.COMPLIANCE, SimClock().now_us() // 1000 + 30_000)
+    retention = Retention(LockMode.COMPLIANCE, SimClock().now_ms() + 30_000)
 
     async def retain(node: Node) -> None:
         await node.objects.set_retention(await _bucket(node), KEY, version.version_id, retention)

@@ -41,7 +41,7 @@ class Founder(Client):
 
         async def create(node: Node) -> None:
             verbs: Any = copy.copy(node.buckets)
-            verbs._new_bucket = lambda _: Bucket(_id_of(value), node.storage.now_ms())
+            verbs._new_bucket = lambda _: Bucket(_id_of(value), node.storage.clock.now_ms())
             try:
                 await verbs.create(global_alias=name)
             except BucketAlreadyExists as error:
@@ -62,9 +62,9 @@ class Founder(Client):
         operation = self._begin(Kind.GET, name)
 
         async def find(node: Node) -> int | None:
-            await node.directory.ensure_fresh()
+            await node.catalog.ensure_fresh()
             try:
-                return int.from_bytes((await node.directory.find(name)).id)
+                return int.from_bytes((await node.catalog.find(name)).id)
             except NoSuchBucket:
                 return None
 

@@ -106,7 +106,7 @@ class _Scene:
         body = Bytes(self.run.random.randbytes(self.run.random.choice((20, 9000))))
 
         async def work(node: Node) -> None:
-            bucket = await node.directory.find(BUCKET)
+            bucket = await node.catalog.find(BUCKET)
             await node.objects.put(PutRequest(bucket, key, body, guard=guard))
 
         await self.first.run(work)
@@ -124,7 +124,7 @@ class _Scene:
         ]
 
         async def work(node: Node) -> None:
-            await verb(node, await node.directory.find(BUCKET))
+            await verb(node, await node.catalog.find(BUCKET))
 
         async def write() -> None:
             with contextlib.suppress(NodeDied, GarageLiteError):
@@ -298,7 +298,7 @@ async def among_writers(run: Run) -> None:
         return True
 
     async def write(node: Node) -> None:
-        bucket = await node.directory.find(BUCKET)
+        bucket = await node.catalog.find(BUCKET)
         await asyncio.sleep(chance.uniform(0, 1))
         await chance.choice((put_small, *VERBS))(node, bucket)
 

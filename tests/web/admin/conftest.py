@@ -90,11 +90,11 @@ async def serve_admin(context: AdminContext, address: str) -> HttpPort:
 
 def with_workers(context: AdminContext, **methods: Any) -> AdminContext:
     """Return a copy of the context in which these methods of its workers are replaced."""
-    background = copy.copy(context.background)
+    workers = copy.copy(context.workers)
     for name, method in methods.items():
-        assert hasattr(background, name)
-        setattr(background, name, method)
-    return dataclasses.replace(context, background=background)
+        assert hasattr(workers, name)
+        setattr(workers, name, method)
+    return dataclasses.replace(context, workers=workers)
 
 
 @pytest_asyncio.fixture
@@ -112,14 +112,14 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)
     budget = MemoryBudget(16 * MIB)
     storage = Storage(tables, blocks, disk.clock, entropy, budget, HERE, b"b" * 16, keyring=keyring)
-    directory = await CatalogCache.load(tables)
+    catalog = await CatalogCache.load(tables)
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )
     sync = lone_sync(disk, HERE)
     meta = str(tmp_path)
     record = await LossRecord.load(files, meta, 0)
-    background = Workers(
+    workers = Workers(
         blocks.store,
         blocks,
         sync,
@@ -135,31 +135,31 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     objects = Objects(storage)
     copies = Copies(storage, objects, Uploads(storage))
     for_jobs = JobServices(
-        directory, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
+        catalog, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
     )
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
-        catalog=directory,
+        catalog=catalog,
         buckets=Buckets(tables, disk.clock, entropy, holds_items=no_k2v_items),
-        keys=AccessKeys(tables, directory, disk.clock, entropy),
+        keys=AccessKeys(tables, catalog, disk.clock, entropy),
         uploads=Uploads(storage),
         storage=storage,
         layout=layout,
         features=FeatureGate(layout, NoPeers(), state),
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
-        background=background,
-        bucket_jobs=BucketJobs(for_jobs, background.runner),
+        workers=workers,
+        bucket_jobs=BucketJobs(for_jobs, workers.runner),
         cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
-            AdminTokens(tables, directory, PasswordHasher(storage.budget), disk.clock, entropy),
+            AdminTokens(tables, catalog, PasswordHasher(storage.budget), disk.clock, entropy),
             disk.clock,
             admin_token=TOKEN,
         ),
     )
     yield Lone(context, disk, Objects(storage))
-    await background.stop()
+    await workers.stop()
     await storage.wait_for_cleanups()
     await block_files.close()
     await disk.close()

@@ -92,7 +92,7 @@ async def test_a_purge_of_all_keys_keeps_what_was_written_after_the_period(bucke
 
 async def test_only_a_retention_in_governance_mode_is_bypassed(bucket):
     await bucket.do("SetBucketObjectLock", {"bucketId": bucket.hex})
-    then, until_ms = bucket.moment(), bucket.lone.context.now_ms() + 10**9
+    then, until_ms = bucket.moment(), bucket.lone.context.clock.now_ms() + 10**9
     for mode in LockMode:
         await bucket.write("k", mode.value.encode(), lock=VersionLock(Retention(mode, until_ms)))
     await bucket.write("k", b"held", lock=VersionLock(legal_hold=True))

@@ -41,7 +41,7 @@ class Versioned:
     def moment(self, then_ms=1000):
         """Return a time between all earlier and all later writes."""
         self.lone.disk.clock.us += 1_000_000
-        now = format_date(self.lone.context.now_ms())
+        now = format_date(self.lone.context.clock.now_ms())
         self.lone.disk.clock.us += then_ms * 1000
         return now
 

@@ -111,7 +111,7 @@ async def test_a_variable_is_set_everywhere(lone: Lone) -> None:
     street.answer = {"success": {PEER.hex(): wanted}, "error": {}}
     found = await street.do("SetWorkerVariable", "*", wanted)
     assert found["success"] == {HERE.hex(): wanted, PEER.hex(): wanted}
-    assert lone.context.background.variables.get("scrub-tranquility") == "9"
+    assert lone.context.workers.variables.get("scrub-tranquility") == "9"
 
 
 def test_limits_are_nested() -> None:

@@ -81,7 +81,7 @@ def test_the_log_hides_a_token():
 
 async def test_make_private_revokes_the_bucket_s_links_of_every_node(lone):
     bucket, other, catalog = await lone.bucket(), await lone.bucket("other"), lone.context.catalog
-    now_ms = lone.context.now_ms()
+    now_ms = lone.context.clock.now_ms()
     kept = link_to(other, 3, expires_ms=now_ms + DAY)
     await links_of(lone, 2).add(kept, now_ms)
     for number in (1, 2):
@@ -96,7 +96,7 @@ async def test_make_private_revokes_the_bucket_s_links_of_every_node(lone):
 
 
 async def test_blocked_links_count_as_open_while_an_older_node_serves_them(lone, monkeypatch):
-    bucket, now_ms = await lone.bucket(), lone.context.now_ms()
+    bucket, now_ms = await lone.bucket(), lone.context.clock.now_ms()
     await links_of(lone, 2).add(link_to(bucket, 1, "k", now_ms + DAY), now_ms)
     shown = await lone.do("SetBucketPublicAccessBlock", {"bucketId": bucket, "enabled": True})
     assert (shown.get("publicRoutes"), shown["blockedRoutes"]) == (None, ["shareLinks"])

@@ -109,4 +109,4 @@ class BlockStore:
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
         """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""
         updates = [Update(key, value) for key, value in rows]
-        await self.replica.apply(updates, self.clock.now_us() // 1000, guard, True)
+        await self.replica.apply(updates, self.clock.now_ms(), guard, True)

@@ -225,7 +225,7 @@ class BlockService:
         return rows
 
     async def _write(self, rows: Sequence[Change], over_limit: bool = False) -> None:
-        now_ms = self._store.clock.now_us() // 1000
+        now_ms = self._store.clock.now_ms()
         await self._store.replica.apply(rows, now_ms, None, False, over_limit=over_limit)
 
     async def _on_put(self, request: RpcRequest) -> None:

@@ -106,4 +106,4 @@ async def commit_batches(
     if store.tables.single_node:
         await store.tables.write(rows)
     else:
-        await store.replica.apply(rows, store.clock.now_us() // 1000, None, False)
+        await store.replica.apply(rows, store.clock.now_ms(), None, False)

@@ -146,7 +146,7 @@ class LayoutElection:
         return vote
 
     async def _persist(self, vote: Vote) -> None:
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         await self._replica.apply([Update(_ROW, vote.encode())], now_ms, None, True)
 
 

@@ -111,7 +111,7 @@ class PeerIncarnations:
         """
         if node == self._cluster.node:
             return 0
-        seen, now_ms = self.seen(node), self._now_ms()
+        seen, now_ms = self.seen(node), self._clock.now_ms()
         if not seen.last_seen_ms:
             self._seen[node] = seen = replace(seen, last_seen_ms=now_ms)
         return now_ms - seen.last_seen_ms
@@ -182,7 +182,7 @@ class PeerIncarnations:
     async def _update_record(
         self, node: NodeId, store: bytes, sequence: int, *, aware: bool
     ) -> None:
-        before, now_ms = self.seen(node), self._now_ms()
+        before, now_ms = self.seen(node), self._clock.now_ms()
         if aware or before.is_continued_by(store, sequence):
             seen = Incarnation(store, sequence, now_ms)
         else:
@@ -254,9 +254,6 @@ class PeerIncarnations:
             self.met.add(node)
             for listener in self._listeners:
                 listener(node)
-
-    def _now_ms(self) -> int:
-        return self._clock.now_us() // 1000
 
 
 def _row(node: NodeId) -> str:

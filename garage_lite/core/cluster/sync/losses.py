@@ -148,7 +148,7 @@ class LossTracker:
             self.due |= set(FollowUp) - {FollowUp.RELEASE_BLOCKS}
         for kind in self._forgotten:
             detail = "it was reported before, and has not been accepted"
-            await self.record.record(Loss(kind, self._now_ms(), (detail,), is_final=True))
+            await self.record.record(Loss(kind, self._clock.now_ms(), (detail,), is_final=True))
         if self.unreadable[0]:
             self.due.add(FollowUp.FIND_UNREADABLE)
         # The store forgets damage at a restart, until a read meets it again.
@@ -173,7 +173,7 @@ class LossTracker:
         if store.position[0] != loss.newer_store or store.opened_at < loss.newer_sequence:
             return False
         detail = f"the metadata has record {loss.newer_sequence} again"
-        rest = Loss(LossKind.WRITES_DISCARDED, self._now_ms(), (detail,), is_final=True)
+        rest = Loss(LossKind.WRITES_DISCARDED, self._clock.now_ms(), (detail,), is_final=True)
         await self.record.change(
             lambda losses: without(
                 losses if loss.is_unchanged else with_loss(losses, rest), [loss.kind]
@@ -231,7 +231,7 @@ class LossTracker:
         before = self.record.open
         store, sequence = newer or (b"", 0)
         await self.record.record(
-            Loss(kind, self._now_ms(), (detail,), newer_store=store, newer_sequence=sequence)
+            Loss(kind, self._clock.now_ms(), (detail,), newer_store=store, newer_sequence=sequence)
         )
         return self.record.open != before
 
@@ -287,7 +287,7 @@ class LossTracker:
 
     def note_recovery(self, reason: str) -> None:
         """Have an event recorded, because the peers have restored something."""
-        self.last_recovery = self._now_ms(), reason
+        self.last_recovery = self._clock.now_ms(), reason
         self.changed.set()
 
     # --- accepting
@@ -303,7 +303,7 @@ class LossTracker:
         await self._save()
         self.changed.set()
         if gone & METADATA_KINDS:
-            until_ms = max(self._now_ms(), *(loss.at_ms for loss in accepted))
+            until_ms = max(self._clock.now_ms(), *(loss.at_ms for loss in accepted))
             try:
                 await self._state.set(ACCEPTED_STATE, b"%d" % until_ms)
             except NodeError as error:
@@ -340,9 +340,6 @@ class LossTracker:
                 log.debug("the state of losses is stored later: %s", error.message)
             else:
                 self._saved = row
-
-    def _now_ms(self) -> int:
-        return self._clock.now_us() // 1000
 
 
 def watch_changes(replica: Replica) -> Callable[[], bool]:

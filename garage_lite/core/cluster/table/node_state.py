@@ -32,7 +32,7 @@ class NodeState:
         `control` lets it use the owner's reserve of a full disk. So may the first few values of
         each name that find no other room, which lets a node start and the owner change a setting.
         """
-        changes, now_ms = [Update(state_row(name), value or b"")], self._clock.now_us() // 1000
+        changes, now_ms = [Update(state_row(name), value or b"")], self._clock.now_ms()
         try:
             await self._replica.apply(changes, now_ms, None, deletes_only=True)
         except DiskFull:

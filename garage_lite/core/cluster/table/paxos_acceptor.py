@@ -321,7 +321,7 @@ class PaxosAcceptorService:
         `decided` means that the object rows among them were chosen. `reserve` lets them use the
         space that a full disk reserves for deletions.
         """
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         await self._replica.apply(
             changes,
             now_ms,

@@ -156,7 +156,7 @@ class QuorumTables:
             is_state = all(table_of(one.key) == Table.NODE for one in local)
             reserve = is_state or bool(flags & WriteFlags.DELETES)
             control = any(is_catalog(one.key) for one in changes)
-            now_ms = self._clock.now_us() // 1000
+            now_ms = self._clock.now_ms()
             writes.append(self._replica.apply(local, now_ms, None, reserve, control=control))
         if len(writes) == 1:
             await writes[0]

@@ -201,7 +201,7 @@ class RowService:
                 self._refuse_fenced(changes)
             self._record_arrivals(changes, late, new=not flags & WriteFlags.MERGE)
 
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         if flags & WriteFlags.MERGE and (resync_entries := self._resync_entries(changes)):
             await self._replica.apply(resync_entries, now_ms, None, False)
         deletes, over_limit = bool(flags & WriteFlags.DELETES), bool(flags & WriteFlags.OVER_LIMIT)
@@ -224,7 +224,7 @@ class RowService:
             changes.extend(compute())
 
         with self.layout.writing():
-            now_ms = self._clock.now_us() // 1000
+            now_ms = self._clock.now_ms()
             await self._replica.apply(changes, now_ms, guard, deletes_only, single_node=single_node)
         return changes
 
@@ -272,7 +272,7 @@ class RowService:
 
     async def drop(self, key: bytes) -> None:
         """Drop a row. Raises StorageFailed or DiskFull."""
-        await self._replica.apply([Removal(key)], self._clock.now_us() // 1000, None, True)
+        await self._replica.apply([Removal(key)], self._clock.now_ms(), None, True)
 
     async def drop_equal(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Drop, in one record, the rows that still have the given values.
@@ -285,7 +285,7 @@ class RowService:
             latest = self._replica.latest
             changes.extend(Removal(key) for key, value in rows if latest.get(key) == value)
 
-        await self._replica.apply(changes, self._clock.now_us() // 1000, guard, True)
+        await self._replica.apply(changes, self._clock.now_ms(), guard, True)
 
     def _resync_entries(self, changes: Sequence[Change]) -> list[Change]:
         """Return resync entries for block references that repair or sync delivers without

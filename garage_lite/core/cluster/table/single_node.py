@@ -66,7 +66,7 @@ class SingleNodeTables:
             guard = _with_checks(checks, replica.latest, guard)
         locked = self._layout.begin_write()
         try:
-            now_ms = self._clock.now_us() // 1000
+            now_ms = self._clock.now_ms()
             await replica.apply(
                 changes, now_ms, guard, deletes_only, single_node=True, over_limit=over_limit
             )

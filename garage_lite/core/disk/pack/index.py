@@ -147,10 +147,10 @@ class PackIndex:
         and Unavailable.
         """
         changes: list[Change] = []
-        now_ms = self.clock.now_us() // 1000
+        now_ms = self.clock.now_ms()
         await self._replica.apply(changes, now_ms, lambda: changes.extend(decide()), True)
 
     async def write(self, changes: Sequence[Change]) -> None:
         """Like `update`, for changes that do not depend on other rows."""
         if changes:
-            await self._replica.apply(changes, self.clock.now_us() // 1000, None, True)
+            await self._replica.apply(changes, self.clock.now_ms(), None, True)

@@ -88,7 +88,7 @@ class MdnsResponder:
 
         The first call starts the queries, and the results are available about a second later.
         """
-        now_ms = self._now_ms()
+        now_ms = self._clock.monotonic_ms()
         self._listed_ms = now_ms
         return self._neighbours.now(now_ms)
 
@@ -99,7 +99,7 @@ class MdnsResponder:
     async def _run(self) -> None:
         refreshed_ms = -REFRESH_MS
         while True:
-            now_ms = self._now_ms()
+            now_ms = self._clock.monotonic_ms()
             if self._conflicts or self._is_stale or now_ms - refreshed_ms >= REFRESH_MS:
                 refreshed_ms, self._is_stale = now_ms, False
                 await self._refresh(now_ms)
@@ -148,7 +148,7 @@ class MdnsResponder:
             message = decode(data)
         except BadMessage:
             return
-        now_ms = self._now_ms()
+        now_ms = self._clock.monotonic_ms()
         self._neighbours.received(message, now_ms, place[0])
         if self._announcer is None:
             return
@@ -174,9 +174,6 @@ class MdnsResponder:
         self._conflicts.clear()
         if others:
             announcer.received(others[0], now_ms)
-
-    def _now_ms(self) -> int:
-        return self._clock.monotonic_us() // 1000
 
 
 class _DatagramProtocol(asyncio.DatagramProtocol):

@@ -85,7 +85,9 @@ class Gossip:
             return
         try:
             stored = msgpack.unpackb(row, raw=False)
-            self._book.merge(stored, self._now_ms() - self._downtime_ms(), self._admission.admits)
+            self._book.merge(
+                stored, self._clock.monotonic_ms() - self._downtime_ms(), self._admission.admits
+            )
         except (ValueError, msgpack.UnpackException, WireDamaged) as error:
             log.warning("The list of known peers can't be read and was reset: %s", error)
 
@@ -94,15 +96,17 @@ class Gossip:
         saved = self._state_store.get(_SAVED) if self._state_store is not None else None
         if saved is None:
             return 0
-        passed_ms = self._clock.now_us() // 1000 - int.from_bytes(saved, "big")
+        passed_ms = self._clock.now_ms() - int.from_bytes(saved, "big")
         return min(max(0, passed_ms), _DOWNTIME_MS_MAX)
 
     async def save(self) -> None:
         """Save the peer book and return once it is durable."""
         if self._state_store is not None and self._dirty:
             self._dirty = False
-            packed: bytes = msgpack.packb(self._book.gossip(self._now_ms()), use_bin_type=True)
-            saved_ms = self._clock.now_us() // 1000
+            packed: bytes = msgpack.packb(
+                self._book.gossip(self._clock.monotonic_ms()), use_bin_type=True
+            )
+            saved_ms = self._clock.now_ms()
             await self._state_store.set(_PEERS, packed)
             await self._state_store.set(_SAVED, saved_ms.to_bytes(8, "big"))
 
@@ -120,7 +124,7 @@ class Gossip:
             self._news.set()
 
     def _entries(self, only: Collection[NodeId] | None = None) -> list[Any]:
-        return [*self._book.gossip(self._now_ms(), only), *self._own]
+        return [*self._book.gossip(self._clock.monotonic_ms(), only), *self._own]
 
     def _mark_members_changed(self) -> None:
         self._members_changed = True
@@ -170,7 +174,7 @@ class Gossip:
         if peers:
             self._turn += 1
             await self.exchange_with(peers[self._turn % len(peers)])
-        self._book.expire(self._now_ms(), ())
+        self._book.expire(self._clock.monotonic_ms(), ())
 
     async def _broadcast_changes(self) -> None:
         changed, self._changed = self._changed, set()
@@ -186,12 +190,9 @@ class Gossip:
         match payload:
             case [str(), gossip, members, *_]:
                 await self._admission.merge(read_members(members))
-                news = self._book.merge(gossip, self._now_ms(), self._admission.admits)
+                news = self._book.merge(gossip, self._clock.monotonic_ms(), self._admission.admits)
                 if news:
                     self.mark_changed(news)
                     self._learnt()
                 return
         raise WireDamaged("a peer's gossip can't be read")
-
-    def _now_ms(self) -> int:
-        return self._clock.monotonic_us() // 1000

@@ -126,7 +126,7 @@ class LinkTable:
         if len(self._last_facts) > PEERS_MAX:
             del self._last_facts[next(iter(self._last_facts))]
         fraction = int.from_bytes(self._entropy.token(2), "big") / 65536
-        self._book.lost(node, self._now_ms(), fraction)
+        self._book.lost(node, self._clock.monotonic_ms(), fraction)
         error = mesh_link.link.error
         level = logging.WARNING if isinstance(error, WireDamaged) else logging.INFO
         host = mesh_link.link.remote_host
@@ -155,7 +155,7 @@ class LinkTable:
         self._best[node] = links[preferred_link(list(links))]
         addresses = {address for mesh_link in links.values() for address in mesh_link.addresses}
         relayed = self._best[node].name.relayed
-        self._book.linked(node, () if relayed else addresses, self._now_ms(), relayed)
+        self._book.linked(node, () if relayed else addresses, self._clock.monotonic_ms(), relayed)
 
     async def _close_spares(self, node: NodeId) -> None:
         while len(self._links.get(node, ())) > 1:
@@ -163,9 +163,6 @@ class LinkTable:
             for spare in self.links_to(node):
                 if spare is not self._best[node] and spare.session.is_idle:
                     spare.link.close()
-
-    def _now_ms(self) -> int:
-        return self._clock.monotonic_us() // 1000
 
 
 @dataclass(frozen=True, slots=True)

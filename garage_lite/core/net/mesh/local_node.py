@@ -120,4 +120,4 @@ class LocalNode:
         return {name: fact() for name, fact in self.facts.items()}
 
     def monotonic_ms(self) -> int:
-        return self.clock.monotonic_us() // 1000
+        return self.clock.monotonic_ms()

@@ -69,7 +69,7 @@ class PeerWarnings:
     @property
     def alarms(self) -> dict[str, str]:
         """The active alarms about this node itself, by topic."""
-        now_ms = self._now_ms()
+        now_ms = self._clock.monotonic_ms()
         return {
             about: text
             for about, (text, until_ms) in self._alarms.items()
@@ -78,7 +78,7 @@ class PeerWarnings:
 
     def raise_alarm(self, about: str, text: str, seconds: int | None = None) -> None:
         """Show an alarm to administrators until it is cleared or `seconds` have passed."""
-        until_ms = None if seconds is None else self._now_ms() + 1000 * seconds
+        until_ms = None if seconds is None else self._clock.monotonic_ms() + 1000 * seconds
         self._alarms[about] = text, until_ms
 
     def clear_alarm(self, about: str) -> None:
@@ -87,13 +87,13 @@ class PeerWarnings:
     def log_once(self, line: str, about: Hashable = None) -> None:
         """Log a line, unless it or another line with the same `about` was logged within the last
         hour."""
-        if self._repeats.is_new(line if about is None else about, self._now_ms()):
+        if self._repeats.is_new(line if about is None else about, self._clock.monotonic_ms()):
             log.error("%s", line)
 
     def refused(self, link: Link) -> None:
         """Count and log a connection that failed the handshake."""
         self.refused_links += 1
-        if not self._refusals.is_new(link.remote_host, self._now_ms()):
+        if not self._refusals.is_new(link.remote_host, self._clock.monotonic_ms()):
             return
         if link.peer:
             why = f"node {link.peer.hex()[:16]}: {link.error}"
@@ -106,7 +106,7 @@ class PeerWarnings:
         code = getattr(error, "code", None)
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
-            self._refused_by[node] = self._now_ms() + 1000 * DUPLICATE_ID_SECONDS
+            self._refused_by[node] = self._clock.monotonic_ms() + 1000 * DUPLICATE_ID_SECONDS
         line = f"Can't connect to node {node.hex()[:16]}: {error}"
         if code is not None or any(reason in line for reason in _PERSISTENT_REASONS):
             self.log_once(line, code if code == SAME_IDENTITY else None)
@@ -125,7 +125,7 @@ class PeerWarnings:
         """
         if not self._refused_by:  # nearly always true, and checked on every request
             return False
-        now_ms = self._now_ms()
+        now_ms = self._clock.monotonic_ms()
         return any(until_ms > now_ms for until_ms in self._refused_by.values())
 
     def report_duplicate_id(self, node: NodeId, where: str) -> PeerFailed:
@@ -141,6 +141,3 @@ class PeerWarnings:
         """Handle a peer's report that this node's id is used twice."""
         self.raise_alarm("identity", text, DUPLICATE_ID_SECONDS)
         self.log_once(text)
-
-    def _now_ms(self) -> int:
-        return self._clock.monotonic_us() // 1000

@@ -286,7 +286,7 @@ class Keyring:
         key_id = id_of(secret)
         await self._replicate(secret)
         generation = max((record.generation for record in self.records()), default=0) + 1
-        record = KeyRecord(generation, key_id, self._clock.now_us() // 1000)
+        record = KeyRecord(generation, key_id, self._clock.now_ms())
         await self._settings.set(PREFIX + key_id, record.document())
         self._wake.set()
         log.info("Created cluster key %s in %s.", key_id, self.path)

@@ -178,7 +178,7 @@ async def complete(
             version: ObjectVersion = version,
             planned: _CompletionPlan = planned,
         ) -> list[Update]:
-            checksum, now_ms = version.meta.checksum, storage.now_ms()
+            checksum, now_ms = version.meta.checksum, storage.clock.now_ms()
             count = len(planned.entries)
             done = CompletionResult(version.etag, count, wanted, checksum, now_ms, stamp)
             after = replace(upload, state=UploadState.COMPLETED, completed=done)
@@ -404,9 +404,9 @@ def _version(
     if (
         retention is not None and request.origin is None
     ):  # The maximum may be newer than the upload.
-        check_max_retention(request.bucket, retention.until_ms - storage.now_ms())
+        check_max_retention(request.bucket, retention.until_ms - storage.clock.now_ms())
     return planned.version._replace(
-        mtime_ms=storage.now_ms() if request.origin is None else request.origin.mtime_ms,
+        mtime_ms=storage.clock.now_ms() if request.origin is None else request.origin.mtime_ms,
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),
         attributes=with_writer(upload.attributes, request.writer),
     )

@@ -187,7 +187,7 @@ class Uploads:
             encryption, _ = await begin_encryption(self._storage, request.customer_key)
         upload = Upload(
             UploadState.OPEN,
-            self._storage.now_ms(),
+            self._storage.clock.now_ms(),
             request.initiator,
             ObjectMeta(request.headers, None, encryption),
             request.checksum_algorithm,
@@ -336,7 +336,7 @@ class Uploads:
             if reservation is not None:
                 await reservation.set(partial(self._growth_by_part, request, writer.size))
             etag = etag_of(results[MD5], request.customer_key)
-            part = UploadPart(data, writer.size, etag, self._storage.now_ms(), checksum)
+            part = UploadPart(data, writer.size, etag, self._storage.clock.now_ms(), checksum)
             stamp = VersionTimestamp(self._tables.next_timestamp(await above), 0, VersionId(data))
             row = part_row(bucket, upload_id, request.number, stamp)
             is_open = Precondition(

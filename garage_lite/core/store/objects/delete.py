@@ -222,7 +222,7 @@ class _Deletion:
         marker = ObjectVersion(
             timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,
-            mtime_ms=self._storage.now_ms(),
+            mtime_ms=self._storage.clock.now_ms(),
             null=self._versioning is not Versioning.ENABLED,
             supersedes=SUPERSEDES_BY_VERSIONING[self._versioning],
             replaces=replaces,

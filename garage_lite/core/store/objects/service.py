@@ -217,7 +217,7 @@ class Objects:
         version = ObjectVersion(
             placeholder_timestamp(version_id),
             kind,
-            self._storage.now_ms(),
+            self._storage.clock.now_ms(),
             size,
             etag_of(md5, request.customer_key),
             null=bool(supersedes),

@@ -136,9 +136,6 @@ class Storage:
         self.events = EventQueues(self.tables, self.clock)
         self.quotas = Quotas(self.tables)
 
-    def now_ms(self) -> int:
-        return self.clock.now_us() // 1000
-
     def data_writer(
         self,
         bucket: BucketId,
@@ -327,7 +324,7 @@ class DataWriter:
         """
         if by is not None or guard is not None or not self._can_pipeline:
             await self._wait_below(1)
-        if self._begun is not None and self._storage.now_ms() > self._lease_until_ms:
+        if self._begun is not None and self._storage.clock.now_ms() > self._lease_until_ms:
             raise Unavailable("this upload took too long and was aborted")
         write: WriteFunction = by or self._write_pipelined
         self._last_write = asyncio.create_task(self._write_last(write, changes, guard, checks))
@@ -604,10 +601,14 @@ class DataWriter:
 
     def _lease_if_due(self) -> list[Update]:
         """Return the pending row if it has never been written or its lease must be renewed."""
-        return [self._lease()] if self._storage.now_ms() > self._lease_until_ms - _RENEW_MS else []
+        return (
+            [self._lease()]
+            if self._storage.clock.now_ms() > self._lease_until_ms - _RENEW_MS
+            else []
+        )
 
     def _lease(self) -> Update:
-        self._lease_until_ms = self._storage.now_ms() + PENDING_LEASE_MS
+        self._lease_until_ms = self._storage.clock.now_ms() + PENDING_LEASE_MS
         return self._pending(PendingState.WRITING)
 
     def _pending(self, state: PendingState) -> Update:

@@ -85,7 +85,7 @@ class LostBlocks:
             if not blocks and self._state.get(_ROW):
                 await self._state.set(_ROW, None)
             return
-        at_ms = old.at_ms if old else self._store.clock.now_us() // 1000
+        at_ms = old.at_ms if old else self._store.clock.now_ms()
         at_least = "at least " * (len(blocks) >= LISTED_MAX)
         detail = f"{at_least}{format_count(len(blocks), 'block')} missing or corrupt"
         loss = Loss(KIND, at_ms, (detail,), names, len(names), True, len(blocks))

@@ -55,7 +55,7 @@ class AbandonedWriteWorker:
         return now_ms > pending.lease_until_ms and self._tables.is_first_replica(key)
 
     async def work(self) -> StepResult:
-        now_ms = self._clock.now_us() // 1000
+        now_ms = self._clock.now_ms()
         async for key, value in self._rows(Table.PENDING):
             pending = Pending.decode(value)
             if self.is_abandoned(key, pending, now_ms):

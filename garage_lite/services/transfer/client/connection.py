@@ -280,7 +280,7 @@ class Connection:
                 status=status,
             )
         theirs_ms = http_time_ms(headers.get("date", ""))
-        skew_ms = 0 if theirs_ms is None else abs(theirs_ms - self._clock.now_us() // 1000)
+        skew_ms = 0 if theirs_ms is None else abs(theirs_ms - self._clock.now_ms())
         retry_after = headers.get("retry-after", "")
         message = (fields or {}).get("Message", "")
         return errors.error_of_response(

@@ -270,7 +270,9 @@ class LocalDestination:
         if legal_hold and not lock.legal_hold:
             steps.append(partial(objects.set_legal_hold, bucket, *place, True))
         held_until_ms = lock.retention.until_ms if lock.retention else 0
-        if retention and retention.until_ms > max(held_until_ms, self._target.storage.now_ms()):
+        if retention and retention.until_ms > max(
+            held_until_ms, self._target.storage.clock.now_ms()
+        ):
             steps.append(partial(objects.set_retention, bucket, *place, retention))
         for step in steps:
             await self._locally(step)

@@ -80,7 +80,7 @@ class Imports:
                     resumed = record, access
                 else:
                     error_text = "The node stopped, and the source's credentials were not saved."
-                    record.end(State.FAILED, context.storage.now_ms(), error_text)
+                    record.end(State.FAILED, context.storage.clock.now_ms(), error_text)
                     await self._files.save(record.id, record.pack())
             if resumed is None:
                 await self._files.remove(CREDENTIALS)
@@ -117,7 +117,7 @@ class Imports:
             options,
             is_whole_source,
             [BucketRecord(name) for name in names],
-            storage.now_ms(),
+            storage.clock.now_ms(),
             report=Report({name: Counts() for name in names}),
         )
         # Shielded, so that a caller who disconnects leaves no credentials without a job.
@@ -170,7 +170,7 @@ class Imports:
         async with self._changing:
             # Users see the final state only when the credentials are gone.
             ended = ImportRecord.unpack(record.pack())
-            ended.end(state, self._context.storage.now_ms(), message)
+            ended.end(state, self._context.storage.clock.now_ms(), message)
             await self._save(ended)
             try:
                 await self._files.remove(CREDENTIALS)
@@ -189,7 +189,7 @@ class Imports:
         clock = self._context.storage.clock
         while True:
             for _ in range(_SAVE_SECONDS):
-                self.estimate.update(record.report, clock.monotonic_us() // 1000)
+                self.estimate.update(record.report, clock.monotonic_ms())
                 await asyncio.sleep(1)
             await self._save(record)
 

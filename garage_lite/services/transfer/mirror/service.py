@@ -95,7 +95,7 @@ class Mirrors:
         """The mirrors whose files cannot be understood."""
 
     def now_ms(self) -> int:
-        return self._clock.now_us() // 1000
+        return self._clock.now_ms()
 
     async def start(self) -> None:
         files, directory = self._services.files, self._services.directory
@@ -300,7 +300,7 @@ class Mirrors:
 
     async def _estimate(self, estimate: Estimate, report: Report) -> None:
         while True:
-            estimate.update(report, self._clock.monotonic_us() // 1000)
+            estimate.update(report, self._clock.monotonic_ms())
             await asyncio.sleep(1)
 
     async def _copy(self, record: Record, run: Run) -> None:

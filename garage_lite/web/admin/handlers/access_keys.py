@@ -41,7 +41,7 @@ class _Changes(NamedTuple):
 
 
 async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
-    now_ms = context.now_ms()
+    now_ms = context.clock.now_ms()
     return [
         {
             "id": key.id,
@@ -130,7 +130,7 @@ def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False
         "created": format_date(key.created_ms),
         "name": key.name.value,
         "expiration": format_optional_date(key.expiration_ms.value),
-        "expired": key.expired(context.now_ms()),
+        "expired": key.expired(context.clock.now_ms()),
     }
     if show_secret:
         shown["secretAccessKey"] = key.secret

@@ -60,7 +60,7 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "lastGood": good
         and {
             "madeAt": format_date(good.made_ms),
-            "ageSeconds": max(0, context.now_ms() - good.made_ms) // 1000,
+            "ageSeconds": max(0, context.clock.now_ms() - good.made_ms) // 1000,
             "folder": good.folder,
             "objects": good.objects,
             "bytes": good.size,
@@ -68,7 +68,7 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "lastError": failure and {"at": format_date(failure.at_ms), "message": failure.message},
         "lastVerification": verified
         and {"at": format_date(verified.at_ms), "error": verified.error},
-        "isOverdue": record.is_overdue(context.now_ms()),
+        "isOverdue": record.is_overdue(context.clock.now_ms()),
         "isRunning": backups.is_running,
         "progress": progress
         and {

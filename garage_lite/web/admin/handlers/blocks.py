@@ -63,7 +63,7 @@ async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
         blocks = [await _block(context, text) for text in named]
     for block in blocks:
         await context.blocks.queue_resync(block)
-    context.background.resync.notify()
+    context.workers.resync.notify()
     return {"count": len(blocks)}
 
 
@@ -98,7 +98,7 @@ async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
                 await _purge(context, block, one, counts)
         await context.blocks.queue_resync(block)
         counts["blocksPurged"] += 1
-    context.background.resync.notify()
+    context.workers.resync.notify()
     return counts
 
 

@@ -217,7 +217,7 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
 
 def _routes_json(context: StoreContext, bucket: Bucket) -> dict[str, Any]:
     """Return the open routes, those that the public access block suspends, and the share links."""
-    links = bucket_links(context.catalog, bucket.id, context.now_ms())
+    links = bucket_links(context.catalog, bucket.id, context.clock.now_ms())
     routes = public_routes(bucket, has_links=bool(links))
     if (
         links

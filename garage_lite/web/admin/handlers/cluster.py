@@ -83,7 +83,7 @@ def quorum_nodes(context: AdminContext) -> set[NodeId]:
 
 def _is_recovering(context: AdminContext, node: NodeId) -> bool:
     if node == context.facts.node:
-        return context.background.is_recovering()
+        return context.workers.is_recovering()
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"recovering": True}:
             return True
@@ -93,7 +93,7 @@ def _is_recovering(context: AdminContext, node: NodeId) -> bool:
 def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     """Return whether a node is up and reports that it is still receiving its data."""
     if node == context.facts.node:
-        return context.background.is_catching_up()
+        return context.workers.is_catching_up()
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"catchingUp": True}:
             return node in context.up
@@ -140,7 +140,7 @@ def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
     current = context.layout.history.current
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     nodes = {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
-    for node, obstacle in context.background.dead_nodes.obstacles().items():
+    for node, obstacle in context.workers.dead_nodes.obstacles().items():
         nodes[node]["layoutWaitsFor"] = obstacle.value
     return nodes
 
@@ -172,12 +172,12 @@ def _node_json(
             "garageVersion": context.facts.version,
             "addr": context.facts.rpc_address,
             "hostname": context.facts.hostname,
-            "resyncQueueLen": context.background.resync.length,
-            "resyncSecsLeft": context.background.resync.seconds_left,
+            "resyncQueueLen": context.workers.resync.length,
+            "resyncSecsLeft": context.workers.resync.seconds_left,
             "alarms": peer_alarms(context),
         }
         shown |= partitions_json(context)
-        empty = context.background.drain.empty
+        empty = context.workers.drain.empty
     else:
         reported = {} if peer is None else peer_json(peer)
         empty = reported.pop("empty", None)
@@ -193,11 +193,11 @@ async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
-        "resyncQueueLen": context.background.resync.length,
-        "resyncSecsLeft": context.background.resync.seconds_left,
-        "empty": context.background.drain.empty,
-        "recovering": context.background.is_recovering(),
-        "catchingUp": context.background.is_catching_up(),
+        "resyncQueueLen": context.workers.resync.length,
+        "resyncSecsLeft": context.workers.resync.seconds_left,
+        "empty": context.workers.drain.empty,
+        "recovering": context.workers.is_recovering(),
+        "catchingUp": context.workers.is_catching_up(),
         "outOfSpace": await is_out_of_space(context),
         **partitions,
     }
@@ -270,7 +270,7 @@ def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
     if node not in context.up or node in history.current.storage_nodes or not has_stored:
         return False
     if node == context.facts.node:
-        return not context.background.drain.empty
+        return not context.workers.drain.empty
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"empty": True}:
             return False

@@ -216,7 +216,7 @@ async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
 async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     version, allow = fields.number("version"), fields.flag("allowMissingData")
     fields.end()
-    skipped = await context.background.dead_nodes.skip(version, allow_missing_data=allow)
+    skipped = await context.workers.dead_nodes.skip(version, allow_missing_data=allow)
     return {
         "ackUpdated": [node.hex() for node in skipped.ack],
         "syncUpdated": [node.hex() for node in skipped.sync],

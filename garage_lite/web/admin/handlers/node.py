@@ -100,8 +100,8 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
     lines += ["", "Block manager stats:"]
     lines += align_columns(
         [
-            ["  resync queue length:", str(context.background.resync.length)],
-            ["  blocks with resync errors:", str(context.background.resync.persistent_errors)],
+            ["  resync queue length:", str(context.workers.resync.length)],
+            ["  blocks with resync errors:", str(context.workers.resync.persistent_errors)],
             ["  blocks written since the start:", str(counts.written)],
             ["  blocks read since the start:", str(counts.read)],
             ["  corrupt blocks found since the start:", str(counts.corrupted)],
@@ -112,8 +112,8 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
         "tableStats": _table_stats(status.rows_by_table),
         "blockManagerStats": {
             "rcEntries": status.rows_by_table.get(Table.BLOCK_REF, 0),
-            "resyncQueueLen": context.background.resync.length,
-            "resyncErrors": context.background.resync.persistent_errors,
+            "resyncQueueLen": context.workers.resync.length,
+            "resyncErrors": context.workers.resync.persistent_errors,
         },
     }
 
@@ -142,9 +142,9 @@ def _times(median_us: int, high_us: int) -> str:
 async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     if context.layout.history.storage_nodes() == (context.facts.node,):
-        await context.background.snapshot_hold.begin()
+        await context.workers.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
-    await context.background.marks.advance()
+    await context.workers.marks.advance()
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
@@ -168,7 +168,7 @@ async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
         inner.end()
         if command not in ("start", "pause", "resume", "cancel"):
             raise Malformed("scrub takes start, pause, resume or cancel")
-        await context.background.scrub.command(command)
+        await context.workers.scrub.command(command)
         return
     launch = _REPAIRS.get(wanted) if isinstance(wanted, str) else None
     if launch is None:
@@ -189,7 +189,7 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
                 "or in the consistency modes degraded and dangerous, where a read may miss a "
                 "write."
             )
-        tables, in_doubt = context.storage.tables, context.background.losses.tracker.is_any_in_doubt
+        tables, in_doubt = context.storage.tables, context.workers.losses.tracker.is_any_in_doubt
         if in_doubt():
             raise bad_request(
                 "This repair deletes unreferenced data. It can't run while metadata may be "
@@ -202,24 +202,22 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
 
 def _launch(context: AdminContext, worker: Worker, paused_while: Callable[[], bool] = bool) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
-    for status in context.background.runner.status():
+    for status in context.workers.runner.status():
         if status.name == worker.name and status.state is not WorkerState.DONE:
             raise bad_request(f"{worker.name} is already running.")
-    context.background.runner.add(worker, paused_while=paused_while)
+    context.workers.runner.add(worker, paused_while=paused_while)
 
 
 _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
-    "tables": lambda here: here.background.sync_tables(),
+    "tables": lambda here: here.workers.sync_tables(),
     "blocks": lambda here: _launch(here, BlockRepairWorker(here.blocks)),
     "versions": _quorum_repair(VersionRepair),
     "multipartUploads": _quorum_repair(UploadRepair),
     "blockRefs": _quorum_repair(BlockRefRepair),
-    "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.background.resync)),
-    "rebalance": lambda here: _launch(
-        here, RebalanceWorker(here.blocks, here.background.variables)
-    ),
+    "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.workers.resync)),
+    "rebalance": lambda here: _launch(here, RebalanceWorker(here.blocks, here.workers.variables)),
     "aliases": _quorum_repair(AliasRepair),
     "clearResyncQueue": lambda here: _launch(
-        here, ClearResyncQueue(here.blocks, here.background.check_presence)
+        here, ClearResyncQueue(here.blocks, here.workers.check_presence)
     ),
 }

@@ -57,7 +57,7 @@ async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     change = _change(fields)
     fields.end()
     if change.name is None:
-        now = datetime.fromtimestamp(context.now_ms() / 1000, UTC)
+        now = datetime.fromtimestamp(context.clock.now_ms() / 1000, UTC)
         change = change._replace(name=f"token_{now:%Y%m%d_%H%M}")
     token, text = await context.access.tokens.create(change)
     return {"secretToken": text, **_token_json(context, token)}
@@ -90,7 +90,7 @@ def _token_json(context: AdminContext, token: AdminToken) -> dict[str, Any]:
         "created": format_date(token.created_ms),
         "name": token.name.value,
         "expiration": format_optional_date(token.expiration_ms.value),
-        "expired": token.expired(context.now_ms()),
+        "expired": token.expired(context.clock.now_ms()),
         "scope": token.scope.value,
     }
 

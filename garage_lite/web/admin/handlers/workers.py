@@ -15,7 +15,7 @@ async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     return [
         worker_json(context, status)
-        for status in context.background.runner.status()
+        for status in context.workers.runner.status()
         if not (busy_only and status.state not in (WorkerState.BUSY, WorkerState.THROTTLED))
         and not (error_only and not status.errors)
     ]
@@ -24,7 +24,7 @@ async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
 async def get_worker(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.number("id")
     fields.end()
-    for status in context.background.runner.status():
+    for status in context.workers.runner.status():
         if status.id == wanted:
             return worker_json(context, status)
     raise AdminError("NoSuchWorker", f"Worker not found: {wanted}")
@@ -57,14 +57,14 @@ async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.optional_text("variable")
     fields.end()
     return (
-        context.background.variables.all()
+        context.workers.variables.all()
         if name is None
-        else {name: context.background.variables.get(name)}
+        else {name: context.workers.variables.get(name)}
     )
 
 
 async def set_variable(context: AdminContext, fields: AdminFields) -> Any:
     name, value = fields.text("variable"), fields.text("value")
     fields.end()
-    await context.background.variables.set(name, value)
+    await context.workers.variables.set(name, value)
     return {"variable": name, "value": value}

@@ -34,7 +34,7 @@ async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     found = EventLog(cluster_settings(context), me.hex()).events()
     # The log can't be written without a quorum or with failed metadata, but a loss is durable.
     logged, name = still_open(found), display_name(context, me) or me.hex()[:16]
-    for loss in reportable(context.background.losses.tracker.record.open):
+    for loss in reportable(context.workers.losses.tracker.record.open):
         if (about := loss_condition(loss, me.hex(), name)).key not in logged:
             found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
     return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]

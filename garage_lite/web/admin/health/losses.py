@@ -18,7 +18,7 @@ _KINDS: Final = {kind.value: kind for kind in LossKind}
 async def list_losses(context: AdminContext, fields: AdminFields) -> Any:
     """List the unaccepted losses, and what is kept until they are accepted."""
     fields.end()
-    return _report(context, await context.background.losses.refresh())
+    return _report(context, await context.workers.losses.refresh())
 
 
 async def accept_losses(context: AdminContext, fields: AdminFields) -> Any:
@@ -28,11 +28,11 @@ async def accept_losses(context: AdminContext, fields: AdminFields) -> Any:
     if not _KINDS.keys() >= set(named):
         raise Malformed(f"kinds may contain only {', '.join(_KINDS)}")
     kinds = [_KINDS[name] for name in named or _KINDS]
-    return _report(context, await context.background.losses.accept(kinds))
+    return _report(context, await context.workers.losses.accept(kinds))
 
 
 def _report(context: AdminContext, losses: list[Loss]) -> dict[str, Any]:
-    tracker, node = context.background.losses.tracker, context.facts.node
+    tracker, node = context.workers.losses.tracker, context.facts.node
     name = display_name(context, node) or node.hex()[:16]
     blocks, size = tracker.kept or (None, None)
     return {

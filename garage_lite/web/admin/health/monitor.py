@@ -46,7 +46,7 @@ class HealthMonitor:
         await cancel_and_wait(self._task)
 
     async def _run(self) -> None:
-        losses_changed = self._context.background.losses.tracker.changed
+        losses_changed = self._context.workers.losses.tracker.changed
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._interval_seconds):
@@ -64,7 +64,7 @@ class HealthMonitor:
         context = self._context
         links = ShareLinks(cluster_settings(context), context.catalog, context.facts.node)
         try:
-            await links.clean_up(context.layout.history.nodes(), context.now_ms())
+            await links.clean_up(context.layout.history.nodes(), context.clock.now_ms())
         except NodeError as error:
             log.debug("Expired share links will be removed later: %s", error.message)
 
@@ -78,13 +78,13 @@ class HealthMonitor:
         events = self._log.events()
         seen = await observe(context)
         found = conditions(seen, set(still_open(events)))
-        new = new_events(found, events, context.now_ms(), seen)
+        new = new_events(found, events, context.clock.now_ms(), seen)
         for event in new:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         await self._log.add(new)
         stored = context.catalog.setting(ALERTS) or {}
         for channel, outbox in self._outboxes.items():
-            outbox.update(stored.get(channel), new, context.now_ms())
+            outbox.update(stored.get(channel), new, context.clock.now_ms())
             await self._send_alerts(channel, stored.get(channel), outbox)
         return new
 

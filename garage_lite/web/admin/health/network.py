@@ -26,7 +26,7 @@ async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
     """
     is_open = fields.flag("open")
     fields.end()
-    keeper, me = context.port_keeper, context.facts.node.hex()
+    keeper, me = context.port_mapper, context.facts.node.hex()
     if keeper is None:
         raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
     if is_open:
@@ -65,7 +65,7 @@ async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
     responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)
-    mapping = None if context.port_keeper is None else context.port_keeper.mapping
+    mapping = None if context.port_mapper is None else context.port_mapper.mapping
     outside = None if mapping is None else mapping.host
     found = assess_reachability([address.host for address in addresses], responses, outside)
     return {
@@ -73,7 +73,7 @@ async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
         "advice": [advice.value for advice in found.advice],
         "publicHost": found.public_host,
         "port": port,
-        "routerPort": router_json(context.port_keeper),
+        "routerPort": router_json(context.port_mapper),
         "tried": [
             {
                 "by": response.peer,

@@ -53,7 +53,7 @@ async def observe(context: AdminContext) -> Observations:
     """
     disks = await asyncio.to_thread(_disks, context)
     keys = await context.storage.keyring.status()
-    losses, tracker = await context.background.losses.refresh(), context.background.losses.tracker
+    losses, tracker = await context.workers.losses.refresh(), context.workers.losses.tracker
     missing, is_checking = await _missing_blocks(context)
     history = context.layout.history
     up = context.up
@@ -88,19 +88,21 @@ async def observe(context: AdminContext) -> Observations:
         metadata_failed=metadata.failed or None,
         metadata_damaged=next(iter(context.metadata.sstable_damage), None),
         losses=tuple(losses),
-        unreadable=context.background.losses.unreadable(),
+        unreadable=context.workers.losses.unreadable(),
         kept_bytes=tracker.kept and tracker.kept[1],
-        recovery=recovery if recovery and context.now_ms() - recovery[0] < _RECENT_MS else None,
+        recovery=recovery
+        if recovery and context.clock.now_ms() - recovery[0] < _RECENT_MS
+        else None,
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
-        damaged_blocks=context.background.scrub.state.corruptions,
+        damaged_blocks=context.workers.scrub.state.corruptions,
         missing_blocks=missing.failed,
         is_fetching=any(missing),
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
         backup_error=backups.failure.message if backups.failure else None,
         https_errors=() if context.https is None else context.https.problems(),
-        overdue_backup=backups.overdue_folder(context.now_ms()),
+        overdue_backup=backups.overdue_folder(context.clock.now_ms()),
         mirrors_behind=tuple(context.mirrors.behind()) if context.mirrors else (),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,
@@ -116,12 +118,12 @@ async def observe(context: AdminContext) -> Observations:
 async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
     """Return the missing blocks, and whether there may be more."""
     # Read this first: a check that finishes later may queue blocks that the count does not see.
-    is_checking = context.background.is_checking()
+    is_checking = context.workers.is_checking()
     try:
-        missing = await missing_blocks(context.background.resync)
+        missing = await missing_blocks(context.workers.resync)
     except NodeError as error:
         log.debug("missing blocks cannot be counted: %s", error.message)
-        missing, is_checking = MissingBlocks(context.background.resync.persistent_errors, 0), True
+        missing, is_checking = MissingBlocks(context.workers.resync.persistent_errors, 0), True
     if len(context.known) == 1:  # no node exists that a waiting block could come from
         missing = MissingBlocks(sum(missing), 0)
     return missing, is_checking
@@ -136,7 +138,7 @@ def _limit(context: AdminContext) -> LimitStatus | None:
 
 def _obstacles(context: AdminContext) -> dict[str, Obstacle]:
     """Return the nodes that are down and block a layout change until the operator acts."""
-    found = context.background.dead_nodes.obstacles().items()
+    found = context.workers.dead_nodes.obstacles().items()
     return {node.hex(): why for node, why in found if why is not Obstacle.GIVING_UP}
 
 

@@ -92,7 +92,7 @@ def _kit(context: AdminContext, mesh: Mesh, config: str, keys: list[bytes]) -> R
     current = context.layout.history.current
     peers = [f"{peer.node.hex()}@{peer.address}" for peer in mesh.peers() if peer.address]
     return RecoveryKit(
-        made_s=context.now_ms() // 1000,
+        made_s=context.clock.now_ms() // 1000,
         hostname=context.facts.hostname,
         cluster=cluster_name(context),
         node_key=mesh.key.secret,

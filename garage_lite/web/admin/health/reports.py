@@ -66,11 +66,11 @@ def _report(
             if each.node == seen.me and each.kind not in MOMENTARY
         ],
         "checking": seen.is_checking,
-        "comparing": context.background.sync.has_uncompared_shards(),
+        "comparing": context.workers.sync.has_uncompared_shards(),
         "fetching": seen.is_fetching,
         "alarms": peer_alarms(context),
         "compactionError": seen.compaction_error,
-        "resyncQueueLen": context.background.resync.length,
+        "resyncQueueLen": context.workers.resync.length,
     }
 
 
@@ -102,7 +102,7 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
         if about.node in members - reports.keys() and about.kind not in REPORTER_KINDS:
             present.setdefault(key, _as_of_now(context, about))
     problems = [
-        (condition, _since_ms(condition, opened.get(key), context.now_ms()))
+        (condition, _since_ms(condition, opened.get(key), context.clock.now_ms()))
         for key, condition in sorted(present.items())
         if condition.kind not in MOMENTARY
     ]

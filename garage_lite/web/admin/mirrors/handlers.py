@@ -111,7 +111,11 @@ class Handlers:
         return min(aliases, default=bucket_id[:16])
 
     def _status(self, mirror: Mirror) -> dict[str, Any]:
-        record, settings, now_ms = mirror.record, mirror.record.settings, self._context.now_ms()
+        record, settings, now_ms = (
+            mirror.record,
+            mirror.record.settings,
+            self._context.clock.now_ms(),
+        )
         next_ms = record.next_run_ms(now_ms)
         return {
             "name": settings.name,

@@ -28,7 +28,9 @@ async def deliver_events(context: AdminContext) -> None:
 async def send_test(context: AdminContext, target: Mapping[str, Any]) -> None:
     """Send a test message, bypassing the queue. Raises NotSent."""
     async with new_session() as session:
-        await _post(session, target, trial_message(context.now_ms(), context.facts.node.hex()[:16]))
+        await _post(
+            session, target, trial_message(context.clock.now_ms(), context.facts.node.hex()[:16])
+        )
 
 
 async def _post(session: aiohttp.ClientSession, target: Mapping[str, Any], message: Any) -> None:

@@ -99,9 +99,6 @@ class StoreContext:
     uploads: Uploads
     storage: Storage
 
-    def now_ms(self) -> int:
-        return self.clock.now_us() // 1000
-
 
 @dataclass(frozen=True, slots=True)
 class AdminContext(StoreContext):
@@ -113,7 +110,7 @@ class AdminContext(StoreContext):
     metadata: MetadataStore
     metadata_space: Callable[[], DiskSpace]
     """Returns the space on the metadata file system. The call is fast."""
-    background: Workers
+    workers: Workers
     """The background workers, with their queues and variables."""
     bucket_jobs: BucketJobs
     cluster: Cluster
@@ -123,7 +120,7 @@ class AdminContext(StoreContext):
     """The peers and their state, or None if the node does not listen for peers."""
     metrics_text: Callable[[], str] | None = None
     """Renders the response of /metrics, or None if metrics are not served."""
-    port_keeper: PortMapper | None = None
+    port_mapper: PortMapper | None = None
     """Maintains the port mapping on the router, or None if the node has no port of its own."""
     metadata_volume: Callable[[], VolumeState] = VolumeState
     """Returns the state of the metadata file system. May block, and raises OSError."""
@@ -154,7 +151,7 @@ class AdminContext(StoreContext):
     @property
     def blocks(self) -> BlockStore:
         """This node's block store."""
-        return self.background.store
+        return self.workers.store
 
     def data_space(self) -> DiskSpace | None:
         """Return the space on the disks of all data directories, counting each disk once. Return

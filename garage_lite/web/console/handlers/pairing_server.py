@@ -48,19 +48,25 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
         raise AdminError("TooManyRequests", "Too many wrong codes: wait a few minutes.")
     fields = await ctx.json()
     theirs, message = _bytes(fields, "id"), _bytes(fields, "message")
-    console.pairing.check_rate_limit(_now_ms(ctx))
+    console.pairing.check_rate_limit(ctx.console.clock.monotonic_ms())
     console.rate_limiter.failed(address, console.now_s)
     names, random = (theirs, console.pairing.id), console.entropy.token
     exchange = await console.slow_hash().run(
         lambda: Spake2Exchange(Spake2Role.B, code, names, random)
     )
-    return as_json({"message": console.pairing.begin(exchange, message, _now_ms(ctx)).hex()})
+    return as_json(
+        {
+            "message": console.pairing.begin(
+                exchange, message, ctx.console.clock.monotonic_ms()
+            ).hex()
+        }
+    )
 
 
 async def confirm(ctx: RequestContext) -> web.StreamResponse:
     _require_pairable(ctx)
     given = _bytes(await ctx.json(), "confirmation")
-    confirmation = ctx.console.pairing.confirm(given, _now_ms(ctx))
+    confirmation = ctx.console.pairing.confirm(given, ctx.console.clock.monotonic_ms())
     ctx.console.rate_limiter.succeeded(ctx.request.remote)
     return as_json({"confirmation": confirmation.hex()})
 
@@ -71,7 +77,7 @@ async def enter(ctx: RequestContext) -> web.StreamResponse:
     _require_pairable(ctx)
     console = ctx.console
     sealed = _bytes(await ctx.json(), "sealed")
-    wanted, key = console.pairing.open_request(sealed, _now_ms(ctx))
+    wanted, key = console.pairing.open_request(sealed, ctx.console.clock.monotonic_ms())
     match wanted:
         case {"join": str() as join, "zone": str() as zone}:
             pass
@@ -122,10 +128,6 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes:
         return bytes.fromhex(fields[name])
     except (KeyError, TypeError, ValueError) as error:
         raise bad_request(f"`{name}` must be hexadecimal digits") from error
-
-
-def _now_ms(ctx: RequestContext) -> int:
-    return ctx.console.clock.monotonic_us() // 1000
 
 
 ROUTES: Final = (

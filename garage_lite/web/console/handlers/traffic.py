@@ -17,7 +17,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     if ring is None:
         raise bad_request(f"`span` must be one of {', '.join(STEPS)}")
     columns = ring.columns()
-    now_ms, count = ctx.node.admin.now_ms(), len(columns["sent"])
+    now_ms, count = ctx.node.admin.clock.now_ms(), len(columns["sent"])
     times = [now_ms - ring.seconds * 1000 * ago for ago in range(count - 1, -1, -1)]
     return as_json({"times": times, **columns})
 

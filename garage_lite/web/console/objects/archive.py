@@ -103,7 +103,7 @@ async def zipped(s3: S3Context, selection: Selection, report_name: str) -> Async
     if missing:
         rest = f"(+{missing - len(lines)})\n" if missing > len(lines) else ""
         report = ("".join(lines) + rest).encode()
-        yield archive.begin(report_name, len(report), s3.clock.now_us() // 1000)
+        yield archive.begin(report_name, len(report), s3.clock.now_ms())
         yield archive.add(report)
         yield archive.end()
     for chunk in archive.finish():

@@ -52,7 +52,7 @@ async def create_link(ctx: RequestContext) -> web.StreamResponse:
     facts = stored_facts(version)
     if not permits(bucket, GET_OBJECT, ANONYMOUS.key.id, key.decode(), facts, granted=True):
         raise AdminError("InvalidRequest", ctx.t("links.denied"))
-    token, now_ms = token_text(ctx.console.entropy.token(TOKEN_BYTES)), admin.now_ms()
+    token, now_ms = token_text(ctx.console.entropy.token(TOKEN_BYTES)), admin.clock.now_ms()
     expires_ms = now_ms + 1000 * seconds
     link = ShareLink(token, bucket.id.hex(), key.decode(), version.etag_text, expires_ms)
     shown = _link_json(ctx, link)
@@ -68,7 +68,7 @@ async def list_links(ctx: RequestContext) -> web.StreamResponse:
     admin, wanted = ctx.node.admin, ctx.request.query.get("bucket")
     with suppress(Unavailable):
         await admin.catalog.ensure_fresh()
-    links = valid_links(admin.catalog, admin.now_ms())
+    links = valid_links(admin.catalog, admin.clock.now_ms())
     links = [link for link in links if wanted in (None, link.bucket)]
     has_file: dict[ShareLink, bool] = {}
     with suppress(Unavailable):
@@ -83,10 +83,10 @@ async def list_links(ctx: RequestContext) -> web.StreamResponse:
 async def revoke_link(ctx: RequestContext) -> web.StreamResponse:
     admin = ctx.node.admin
     await admin.catalog.ensure_fresh()
-    for link in valid_links(admin.catalog, admin.now_ms()):
+    for link in valid_links(admin.catalog, admin.clock.now_ms()):
         if link.id == ctx.path_params["link"]:
             ctx.audited.update(bucket=bucket_name(admin, link.bucket), file=link.key)
-            await _links(ctx).revoke(link, admin.now_ms())
+            await _links(ctx).revoke(link, admin.clock.now_ms())
             return as_json({})
     raise AdminError("NoSuchKey", ctx.t("links.invalid"))
 

@@ -136,7 +136,7 @@ class Batch:
             if version.meta.needs_customer_key:
                 raise _Refused("customer_key")
             if self.is_move:
-                now_ms = self.s3.clock.now_us() // 1000
+                now_ms = self.s3.clock.now_ms()
                 check_removal(lock_of(version.attributes), now_ms, bypass=False)
             await self._copy(pair, version)
         except NoSuchKey as error:

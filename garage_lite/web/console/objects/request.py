@@ -50,7 +50,7 @@ async def requested_bucket(ctx: RequestContext) -> Bucket:
 
 async def bucket_with_id(ctx: RequestContext, text: str) -> Bucket:
     """Return the bucket with this id in hex. Raises AdminError, NoSuchBucket or Unavailable."""
-    catalog, wanted = ctx.node.s3.directory, bucket_id(text)
+    catalog, wanted = ctx.node.s3.catalog, bucket_id(text)
     if not ctx.node.s3.has_layout():
         raise Unavailable("This node has no role yet, so it can't store objects.")
     await catalog.ensure_fresh()

@@ -71,8 +71,8 @@ def signer(
     Keys that never expire are preferred, so that links stay valid. Among those, the key with the
     fewest permissions wins.
     """
-    now_ms, found, facts = ctx.node.admin.now_ms(), [], stored_facts(version)
-    for key in ctx.node.s3.directory.access_keys():
+    now_ms, found, facts = ctx.node.admin.clock.now_ms(), [], stored_facts(version)
+    for key in ctx.node.s3.catalog.access_keys():
         rights = bucket.permissions_of(key.id)
         if key.expired(now_ms) or not (rights or names_key(bucket, key.id)):
             continue

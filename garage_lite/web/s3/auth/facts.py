@@ -144,7 +144,7 @@ class RequestFacts:
             hold = None if is_held is None else ("ON" if is_held else "OFF")
         values = {conditions.LOCK_MODE: mode, conditions.LOCK_HOLD: hold}
         if until_ms is not None:
-            left_ms = until_ms - self.request.environment.clock.now_us() // 1000
+            left_ms = until_ms - self.request.environment.clock.now_ms()
             values[conditions.LOCK_UNTIL] = str(until_ms / 1000)
             values[conditions.LOCK_DAYS] = str(-(-left_ms // DAY_MS))
         return () if (value := values.get(key)) is None else (value,)

@@ -49,7 +49,7 @@ def requested_lock(
                 "The retain until date must be provided in ISO 8601 format", UNTIL, until
             )
         retention = Retention(LockMode(mode), until_ms)
-        require_future(retention, context.clock.now_us() // 1000)
+        require_future(retention, context.clock.now_ms())
     if hold is not None and hold not in HOLD_STATES:
         raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
     lock = VersionLock(retention, None if hold is None else HOLD_STATES[hold])
@@ -61,7 +61,7 @@ def check_limits(context: S3Context, request: S3Request, lock: VersionLock) -> N
     """Raise AccessDenied if the lock could last longer than the bucket's maximum retention."""
     bucket = request.bucket
     if lock.retention is not None:
-        check_max_retention(bucket, lock.retention.until_ms - context.clock.now_us() // 1000)
+        check_max_retention(bucket, lock.retention.until_ms - context.clock.now_ms())
     is_owner = bucket.permissions_of(request.key_id) & Permission.OWNER
     if lock.legal_hold and not is_owner and max_retention_days(bucket) is not None:
         raise AccessDenied(

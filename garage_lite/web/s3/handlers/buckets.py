@@ -36,15 +36,15 @@ BUCKETS_PAGE_MAX: Final = 10_000
 
 async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
     """List the buckets on which the key has permissions, or whose policy allows it something."""
-    await context.directory.fetch_latest()
+    await context.catalog.fetch_latest()
     key = request.access_key
     region = context.settings.region
     prefix = request.query.get("prefix", "")
     wanted_region = request.query.get("bucket-region") or region
     names: dict[str, int] = {}
     if wanted_region == region:
-        named = [bucket for bucket in context.directory.buckets() if names_key(bucket, key.id)]
-        for bucket in (*context.directory.buckets_of(key.id), *named):
+        named = [bucket for bucket in context.catalog.buckets() if names_key(bucket, key.id)]
+        for bucket in (*context.catalog.buckets_of(key.id), *named):
             for name in names_of(bucket, key):
                 if name.startswith(prefix):
                     names[name] = bucket.created_ms
@@ -124,7 +124,7 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
         if ownership is not None:
             # While an older node remains, the header has no effect, as on that node.
             with suppress(NotAllowedHere):
-                created = context.directory.bucket_by_id(new)
+                created = context.catalog.bucket_by_id(new)
                 await access_of(context).set_ownership(created, ownership)
     return HttpResponse(headers=[("Location", f"/{request.bucket_name}")])
 

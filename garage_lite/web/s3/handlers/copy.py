@@ -149,7 +149,7 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
     text = request.header("x-amz-copy-source") or ""
     bucket_name, key, version_id = parse_copy_source(text)
     try:
-        bucket = await context.directory.find(bucket_name, request.access_key.id)
+        bucket = await context.catalog.find(bucket_name, request.access_key.id)
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
     if "+" in text and not await _exists(context, bucket, key, version_id):

@@ -138,13 +138,13 @@ async def preflight(context: S3Context, request: S3Request) -> HttpResponse:
 
 async def _buckets_named(context: S3Context, name: str) -> list[Bucket]:
     """Return all buckets with this global or local alias, since a preflight has no access key."""
-    directory = context.directory
-    if not directory.is_fresh:
-        await directory.ensure_fresh()
-    found = directory.buckets_named(name)
+    catalog = context.catalog
+    if not catalog.is_fresh:
+        await catalog.ensure_fresh()
+    found = catalog.buckets_named(name)
     if not found:
-        await directory.fetch_latest()
-        found = directory.buckets_named(name)
+        await catalog.fetch_latest()
+        found = catalog.buckets_named(name)
     return found
 
 
@@ -175,7 +175,7 @@ def cors_response_headers(context: S3Context, request: S3Request) -> HeaderList:
         if request.bucket_name is None or request.method == "OPTIONS":
             return []
         try:
-            bucket = context.directory.resolve(request.bucket_name)
+            bucket = context.catalog.resolve(request.bucket_name)
         except NoSuchBucket:
             return []
     document = bucket.cors.value

@@ -292,7 +292,7 @@ async def list_parts(context: S3Context, request: S3Request) -> HttpResponse:
             for number, part in page.parts
         ]
     )
-    initiator = context.directory.key(upload.initiator)
+    initiator = context.catalog.key(upload.initiator)
     name = initiator.name.value if initiator else ""
     return xml_response(
         "ListPartsResult",
@@ -347,7 +347,7 @@ async def list_multipart_uploads(context: S3Context, request: S3Request) -> Http
 def _uploads_xml(context: S3Context, entries: Sequence[UploadEntry], encoded: bool) -> str:
     rows = []
     for key, upload_id, upload in entries:
-        initiator = context.directory.key(upload.initiator)
+        initiator = context.catalog.key(upload.initiator)
         name = initiator.name.value if initiator else ""
         rows.append(
             f"<Upload><Key>{name_text(key, encoded)}</Key><UploadId>{upload_id.hex()}</UploadId>"

@@ -53,8 +53,8 @@ async def put_configuration(context: S3Context, request: S3Request) -> HttpRespo
     rules = [_rule(context, element) for element in root.children]
     if rules:
         context.require_feature(Feature.NOTIFICATIONS)
-        await context.directory.fetch_latest()
-        check_rules(rules, context.directory.setting(TARGETS) or {})
+        await context.catalog.fetch_latest()
+        check_rules(rules, context.catalog.setting(TARGETS) or {})
     await context.buckets.set_documents(request.bucket.id, {DOCUMENT: document_of(rules)})
     return HttpResponse()
 

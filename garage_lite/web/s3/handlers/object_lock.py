@@ -115,7 +115,7 @@ async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
         raise malformed_xml()
     bypass = may_bypass(request, await _authorize(context, request, VersionLock(retention)))
     if is_vault(request.bucket) or former_locks(request.bucket):
-        shown, now_ms = (await _lock(context, request)).retention, context.clock.now_us() // 1000
+        shown, now_ms = (await _lock(context, request)).retention, context.clock.now_ms()
         check_not_weaker(shown, retention, now_ms, bypass=bypass)
     with _version_id(request) as version_id:
         await context.objects.set_retention(

@@ -41,7 +41,7 @@ class S3Settings:
 class S3Context:
     """The state shared by all requests of one S3 endpoint."""
 
-    directory: CatalogCache
+    catalog: CatalogCache
     objects: Objects
     uploads: Uploads
     copies: Copies

@@ -79,7 +79,7 @@ class BlockCluster:
 
         async def work(node: Node) -> None:
             await node.storage.blocks.store.queue_resync(block)
-            node.background.resync.notify()
+            node.workers.resync.notify()
 
         await self.cluster.nodes[by].run(work)
 

@@ -33,7 +33,9 @@ async def sync_references(w: BlockCluster) -> None:
             for row in rows.items()
             if node.layout.lookup.holds(node.key.node, row[0][1], data=True)
         ]
-        await node.storage.blocks.store.replica.apply(mine, node.storage.now_ms(), None, False)
+        await node.storage.blocks.store.replica.apply(
+            mine, node.storage.clock.now_ms(), None, False
+        )
         await node.layout.synced(node.layout.history.current.number)
 
     for one in w.cluster.up():

@@ -153,14 +153,14 @@ def test_a_lost_block_is_reported_only_if_stored_data_needs_it(owner: str) -> No
             nodes = [w.node(number) for number in range(3)]
             for node in nodes:
                 await node.metadata.commit([(key, None) for key in raw_rows(node, *table)])
-                files = node.background.store.files
+                files = node.workers.store.files
                 files.compaction.is_in_doubt = lambda: True  # It would find the record again.
                 await files.delete(block)
             for sim in w.cluster.nodes:
-                await sim.run(lambda node: node.background.store.queue_resync(block))
+                await sim.run(lambda node: node.workers.store.queue_resync(block))
             await asyncio.sleep(90)
             for node in nodes:
-                queue = node.background.resync
+                queue = node.workers.resync
                 assert (await missing_blocks(queue)).failed == (owner == "stored data")
                 assert queue.persistent_errors == (owner == "stored data")
                 assert queue.length == (owner != "nothing")

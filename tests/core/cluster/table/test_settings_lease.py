@@ -34,20 +34,20 @@ GRANT_SECONDS = GRANT_US / 1_000_000
 class Office:
     """The bucket and access key operations of one node."""
 
-    def __init__(self, w: Replicas, number: int, directory: CatalogCache) -> None:
+    def __init__(self, w: Replicas, number: int, catalog: CatalogCache) -> None:
         tables, clock, entropy = w[number], w.members[number].clock, w.members[number].entropy
         self.settings = tables.settings
-        self.directory = directory
+        self.catalog = catalog
         self.buckets = Buckets(tables, clock, entropy, holds_items=no_k2v_items)
-        self.keys = AccessKeys(tables, directory, clock, entropy)
+        self.keys = AccessKeys(tables, catalog, clock, entropy)
 
     def is_fresh(self) -> bool:
-        return self.directory.is_fresh
+        return self.catalog.is_fresh
 
     async def may_read(self, bucket: BucketId, key: str) -> bool:
-        await self.directory.ensure_fresh()
-        found = self.directory.bucket_by_id(bucket)
-        return Permission.READ in found.permissions_of(key) and self.directory.key(key) is not None
+        await self.catalog.ensure_fresh()
+        found = self.catalog.bucket_by_id(bucket)
+        return Permission.READ in found.permissions_of(key) and self.catalog.key(key) is not None
 
 
 Scene = Callable[[Replicas, list[Office]], Awaitable[None]]
@@ -91,16 +91,16 @@ def test_a_change_is_seen_at_once_by_all() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         one, two, three = offices
         bucket, key = await opened(one)
-        assert two.directory.is_fresh and await two.may_read(bucket, key)
+        assert two.catalog.is_fresh and await two.may_read(bucket, key)
         with w.taken() as cost:
             await two.buckets.deny(bucket, key, Permission.READ)
         assert cost.round_trips == 2
-        assert three.directory.is_fresh and one.directory.is_fresh
+        assert three.catalog.is_fresh and one.catalog.is_fresh
         assert not await three.may_read(bucket, key)
         await three.buckets.set_versioning(bucket, Versioning.ENABLED)
-        assert one.directory.bucket_by_id(bucket).versioning.value == Versioning.ENABLED
+        assert one.catalog.bucket_by_id(bucket).versioning.value == Versioning.ENABLED
         await one.keys.delete(key)
-        assert two.directory.key(key) is None
+        assert two.catalog.key(key) is None
 
     play(scene)
 
@@ -115,7 +115,7 @@ def test_a_node_cut_off_loses_its_lease_before_a_change_is_acknowledged() -> Non
         with w.taken() as cost:
             await one.buckets.deny(bucket, key, Permission.READ)
         assert cost.seconds <= GRANT_SECONDS + 2 * ROUND_TRIP
-        assert not three.directory.is_fresh
+        assert not three.catalog.is_fresh
         with pytest.raises(QuorumNotReached):
             await three.may_read(bucket, key)
         w.heal()
@@ -162,15 +162,15 @@ def test_a_new_bucket_or_key_does_not_wait_and_is_found_by_who_looks() -> None:
             await one.buckets.create(global_alias="photos")
         assert cost.seconds < HOLD_SECONDS / 2
         w.thaw(2)
-        assert three.directory.is_fresh
+        assert three.catalog.is_fresh
         with pytest.raises(NoSuchBucket):
-            three.directory.resolve("photos")
+            three.catalog.resolve("photos")
         with w.taken() as cost:
-            bucket = await three.directory.find("photos")
+            bucket = await three.catalog.find("photos")
         assert cost.round_trips <= 1.3
-        assert three.directory.key(key.id) is not None
+        assert three.catalog.key(key.id) is not None
         with pytest.raises(NoSuchBucket):
-            await three.directory.find("films")
+            await three.catalog.find("films")
         await three.buckets.allow(bucket.id, key.id, Permission.READ)
 
     play(scene)
@@ -191,7 +191,7 @@ def test_strangers_cost_few_messages() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         async def strange(number: int) -> None:
             with pytest.raises(NoSuchBucket):
-                await offices[0].directory.find(f"no-{number}")
+                await offices[0].catalog.find(f"no-{number}")
 
         with w.taken() as cost:
             await asyncio.gather(*map(strange, range(1000)))
@@ -209,7 +209,7 @@ def test_a_node_that_nobody_asks_is_silent_until_it_is_asked() -> None:
         assert not cost.calls
         assert not offices[0].is_fresh()
         with w.taken() as cost:
-            await offices[0].directory.ensure_fresh()
+            await offices[0].catalog.ensure_fresh()
         assert cost.round_trips == 1
         assert offices[0].is_fresh()
         await asyncio.sleep(HOLD_SECONDS * 3)
@@ -226,8 +226,8 @@ def test_who_may_read_alone_asks_nobody(nodes: int, mode: Consistency) -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         with w.taken() as cost:
             await asyncio.sleep(60)
-            assert offices[0].directory.is_fresh
-            await offices[0].directory.ensure_fresh()
+            assert offices[0].catalog.is_fresh
+            await offices[0].catalog.ensure_fresh()
         assert not cost.calls
 
     play(scene, nodes, mode=mode)
@@ -248,9 +248,9 @@ def test_a_node_without_a_role_asks_every_time() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         bucket, key = await opened(offices[0])
         outsider = offices[3]
-        assert not outsider.directory.is_fresh
+        assert not outsider.catalog.is_fresh
         assert await outsider.may_read(bucket, key)
-        assert not outsider.directory.is_fresh
+        assert not outsider.catalog.is_fresh
         await outsider.buckets.deny(bucket, key, Permission.READ)
         assert not await offices[1].may_read(bucket, key)
         assert not await outsider.may_read(bucket, key)
@@ -267,7 +267,7 @@ def test_a_lease_counts_in_the_layout_as_it_is_now() -> None:
         assert await offices[4].may_read(bucket, key)
         await offices[4].buckets.deny(bucket, key, Permission.READ)
         assert not await offices[0].may_read(bucket, key)
-        await asyncio.gather(*(office.directory.fetch_latest() for office in offices))
+        await asyncio.gather(*(office.catalog.fetch_latest() for office in offices))
         await w.finish_moving()
         assert not await offices[3].may_read(bucket, key)
 
@@ -279,10 +279,10 @@ def test_who_was_away_in_a_change_of_layout_learns_of_it() -> None:
         bucket, key = await opened(offices[0])
         before = w.members[2].layout.history
         await w.move_to(0, 1, 2, 3)
-        await asyncio.gather(*(office.directory.fetch_latest() for office in offices))
+        await asyncio.gather(*(office.catalog.fetch_latest() for office in offices))
         await w.finish_moving()
         await w.forget_layout(2, before)
-        await offices[2].directory.fetch_latest()
+        await offices[2].catalog.fetch_latest()
         assert w.members[2].layout.history.current.number == 2
         assert await offices[2].may_read(bucket, key)
 
@@ -298,8 +298,8 @@ def test_a_node_that_has_missed_much_reads_it_all(monkeypatch: pytest.MonkeyPatc
         rows = [Bucket(BucketId(n.to_bytes(32, "big")), 0) for n in range(100)]
         await w[0].write([Update(catalog_row(Table.BUCKET, row.id), row.encode()) for row in rows])
         w.heal()
-        await offices[2].directory.fetch_latest()
-        assert offices[2].directory.buckets() == rows
+        await offices[2].catalog.fetch_latest()
+        assert offices[2].catalog.buckets() == rows
 
     play(scene)
 
@@ -329,7 +329,7 @@ def test_who_may_have_lost_settings_counts_for_nobody() -> None:
         for office in offices[::2]:
             assert not office.is_fresh()
             with pytest.raises(QuorumNotReached):
-                await office.directory.ensure_fresh()
+                await office.catalog.ensure_fresh()
 
     play(scene)
 
@@ -413,7 +413,7 @@ def test_what_is_no_lease_is_not_held() -> None:
         w.members[1].endpoints.handlers[RENEW] = wrong
         for _ in answers:
             with pytest.raises(QuorumNotReached, match="a peer"):
-                await offices[0].directory.ensure_fresh()
+                await offices[0].catalog.ensure_fresh()
             assert not offices[0].is_fresh()
         assert next(told, None) is None
 
@@ -441,7 +441,7 @@ def test_a_node_without_a_role_knows_at_once_what_was_made_on_it() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         spare = offices[3]
         key = await spare.keys.create("made here")
-        assert spare.directory.key(key.id) is not None
+        assert spare.catalog.key(key.id) is not None
 
     play(scene, 4, holding=3)
 
@@ -451,9 +451,9 @@ def test_a_node_with_a_slow_disk_knows_at_once_what_was_made_on_it() -> None:
         slow = offices[0]
         w.members[0].delay_disk(ROUND_TRIP * 5)
         key = await slow.keys.create("made here")
-        assert slow.directory.key(key.id) is not None
+        assert slow.catalog.key(key.id) is not None
         w.members[0].delay_disk(ROUND_TRIP * 5)
         bucket = await slow.buckets.create(global_alias="photos")
-        assert slow.directory.bucket_by_id(bucket) == slow.directory.resolve("photos")
+        assert slow.catalog.bucket_by_id(bucket) == slow.catalog.resolve("photos")
 
     play(scene)

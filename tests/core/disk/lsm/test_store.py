@@ -21,7 +21,7 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore, Row
 from garage_lite.core.errors import DamagedRow, DataDirError, DiskFull, StorageFailed, Unavailable
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX
 from garage_lite.core.lsm.sstable import decode_block
-from garage_lite.core.ports import OpenMode
+from garage_lite.core.ports import Clock, OpenMode
 from tests.core.disk.lsm.metadata_world import (
     SMALL,
     Model,
@@ -37,7 +37,7 @@ from tests.sim.harness.loop import SimEntropy, run
 DEFAULT = MetadataOptions(suffix_bytes={0x10: 4}, log_file_bytes=1 << 20)
 
 
-class RealClock:
+class RealClock(Clock):
     def now_us(self) -> int:
         return time.time_ns() // 1000
 

@@ -22,6 +22,7 @@ from garage_lite.core.net.mesh.authorization import JOIN
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient
 from garage_lite.core.net.rpc.transport import Unreachable
+from garage_lite.core.ports import Clock
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import PeerFailed
@@ -33,7 +34,7 @@ ME, JOINER, OTHER = (key_from_seed(bytes([n]) * 32) for n in (1, 101, 102))
 HERE = TcpAddress("192.0.2.1", 3901)
 
 
-class SetClock:
+class SetClock(Clock):
     """A clock that is set manually."""
 
     def __init__(self) -> None:

@@ -51,25 +51,25 @@ ROWS = [
 
 
 def told(*rows: Update) -> CatalogCache:
-    directory = CatalogCache()
+    catalog = CatalogCache()
     for row in rows:
-        directory.refresh(*row)
-    return directory
+        catalog.refresh(*row)
+    return catalog
 
 
 def test_a_local_alias_wins_over_the_global_one() -> None:
-    directory = told(*ROWS)
-    assert directory.resolve("shared").id == RED
-    assert directory.resolve("shared", "GKone").id == RED
-    assert directory.resolve("shared", "GKtwo").id == BLUE
-    assert directory.resolve("shared", "GKunknown").id == RED
+    catalog = told(*ROWS)
+    assert catalog.resolve("shared").id == RED
+    assert catalog.resolve("shared", "GKone").id == RED
+    assert catalog.resolve("shared", "GKtwo").id == BLUE
+    assert catalog.resolve("shared", "GKunknown").id == RED
 
 
 def test_a_deleted_key_has_no_names() -> None:
-    directory = told(*ROWS, key_row(AccessKey("GKtwo", "", 8, deleted=True)))
-    assert directory.resolve("shared", "GKtwo").id == RED
-    assert directory.key("GKtwo") is None
-    assert [key.id for key in directory.access_keys()] == ["GKone"]
+    catalog = told(*ROWS, key_row(AccessKey("GKtwo", "", 8, deleted=True)))
+    assert catalog.resolve("shared", "GKtwo").id == RED
+    assert catalog.key("GKtwo") is None
+    assert [key.id for key in catalog.access_keys()] == ["GKone"]
 
 
 @pytest.mark.parametrize("name", ["", "nothing", RED.hex()])
@@ -79,20 +79,20 @@ def test_clients_reach_only_by_name(name: str) -> None:
 
 
 def test_a_deleted_bucket_is_gone_under_all_its_names() -> None:
-    directory = told(*ROWS, bucket_row(Bucket(RED, 5, deleted=True)))
+    catalog = told(*ROWS, bucket_row(Bucket(RED, 5, deleted=True)))
     for name in ("red", "shared"):
         with pytest.raises(NoSuchBucket):
-            directory.resolve(name)
+            catalog.resolve(name)
     with pytest.raises(NoSuchBucket):
-        directory.bucket_by_id(RED)
-    assert [bucket.id for bucket in directory.buckets()] == [BLUE]
+        catalog.bucket_by_id(RED)
+    assert [bucket.id for bucket in catalog.buckets()] == [BLUE]
 
 
 def test_buckets_of_a_key_are_those_it_has_a_right_on_or_a_name_for() -> None:
-    directory = told(*ROWS)
-    assert [bucket.id for bucket in directory.buckets_of("GKone")] == [RED]
-    assert [bucket.id for bucket in directory.buckets_of("GKtwo")] == [BLUE]
-    assert directory.buckets_of("GKunknown") == []
+    catalog = told(*ROWS)
+    assert [bucket.id for bucket in catalog.buckets_of("GKone")] == [RED]
+    assert [bucket.id for bucket in catalog.buckets_of("GKtwo")] == [BLUE]
+    assert catalog.buckets_of("GKunknown") == []
 
 
 def test_the_order_of_changes_does_not_matter() -> None:
@@ -105,29 +105,29 @@ def test_the_order_of_changes_does_not_matter() -> None:
     shuffler = random.Random(7)
     for _ in range(50):
         shuffler.shuffle(rows)
-        directory = told(*rows)
-        assert directory.bucket_by_id(BLUE).website.value == "later"
+        catalog = told(*rows)
+        assert catalog.bucket_by_id(BLUE).website.value == "later"
         with pytest.raises(NoSuchBucket):
-            directory.resolve("red")
+            catalog.resolve("red")
 
 
 def test_rows_that_are_dropped_are_forgotten() -> None:
-    directory = told(*ROWS)
+    catalog = told(*ROWS)
     for key, _ in ROWS:
-        directory.refresh(key, None)
-    assert directory.buckets() == []
-    assert directory.access_keys() == []
+        catalog.refresh(key, None)
+    assert catalog.buckets() == []
+    assert catalog.access_keys() == []
     with pytest.raises(NoSuchBucket):
-        directory.resolve("red")
+        catalog.resolve("red")
 
 
 def test_other_tables_are_passed_over_and_damage_is_an_error() -> None:
-    directory = told(Update(catalog_row(Table.OBJECT, b"x"), b"garbage"))
-    assert directory.buckets() == []
+    catalog = told(Update(catalog_row(Table.OBJECT, b"x"), b"garbage"))
+    assert catalog.buckets() == []
     with pytest.raises(StorageFailed):
-        directory.refresh(catalog_row(Table.BUCKET, RED), b"garbage")
+        catalog.refresh(catalog_row(Table.BUCKET, RED), b"garbage")
     with pytest.raises(StorageFailed):
-        directory.refresh(catalog_row(Table.KEY, b"\xff"), key_row(ROWS_KEY).value)
+        catalog.refresh(catalog_row(Table.KEY, b"\xff"), key_row(ROWS_KEY).value)
 
 
 ROWS_KEY = AccessKey("GKone", "s", 7)
@@ -136,13 +136,13 @@ ROWS_KEY = AccessKey("GKone", "s", 7)
 async def test_it_loads_what_is_stored_and_follows_what_is_written(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
     await disk.tables.write(ROWS[:3])
-    directory = await CatalogCache.load(disk.tables)
-    assert directory.resolve("red").id == RED
+    catalog = await CatalogCache.load(disk.tables)
+    assert catalog.resolve("red").id == RED
     await disk.tables.write(ROWS[3:])
-    assert directory.resolve("blue").id == BLUE
+    assert catalog.resolve("blue").id == BLUE
     renamed = replace(ROWS_KEY, name=Lww(3, "new"))
     await disk.tables.write([key_row(renamed)])
-    found = directory.key("GKone")
+    found = catalog.key("GKone")
     assert found is not None
     assert found.name.value == "new"
     await disk.close()

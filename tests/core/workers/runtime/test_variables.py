@@ -76,8 +76,8 @@ def test_resync_keeps_to_its_bandwidth(limited: int) -> None:
             blocks = [await w.put(0, noise(number, 100_000), number) for number in range(20)]
             await w.quiet()
             await w.cluster.nodes[1].stop()
-            await w.node(limited).background.variables.set(RESYNC_BANDWIDTH, "100K")
-            await w.node(2).background.variables.set(RESYNC_TRANQUILITY, "0")
+            await w.node(limited).workers.variables.set(RESYNC_BANDWIDTH, "100K")
+            await w.node(2).workers.variables.set(RESYNC_TRANQUILITY, "0")
             for block in blocks:
                 await w.node(2).storage.blocks.store.files.delete(block)
             start = w.loop.time()

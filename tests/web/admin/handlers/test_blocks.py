@@ -113,9 +113,9 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
             context = SimpleNamespace(
                 storage=node.storage,
                 blocks=node.storage.blocks.store,
-                catalog=node.directory,
+                catalog=node.catalog,
                 uploads=node.uploads,
-                background=node.background,
+                workers=node.workers,
             )
             fields = AdminFields({"blockHashes": [named(lost).hex()]})
             return await purge_blocks(cast(AdminContext, context), fields)

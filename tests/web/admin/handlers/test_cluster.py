@@ -247,7 +247,7 @@ async def test_a_node_that_was_let_go(lone: Lone) -> None:
         await layout.apply(number)
         await layout.skip_dead(number, [], allow_missing_data=True)
         await layout.merge(layout.history.advanced(node(2), None))
-        await lone.context.background.drain.work()
+        await lone.context.workers.drain.work()
         status = await lone.do("GetClusterStatus", {"details": True})
         (shown,) = (one for one in status["nodes"] if one["id"] == HERE.hex())
         return dict(shown)

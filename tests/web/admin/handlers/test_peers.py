@@ -33,7 +33,7 @@ def beside(lone: Lone, node: MeshNode) -> AdminContext:
 async def test_connect_and_status(lone: Lone, monkeypatch: pytest.MonkeyPatch) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
-        resync = context.background.resync
+        resync = context.workers.resync
         resync._due, resync._per_second = 600, 5.0
         monkeypatch.setattr(type(resync), "length", 600)
         told = await status_for_peers(context)

@@ -84,7 +84,7 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
     await lone.context.blocks.files.delete(block)
     assert await kinds(lone) == {}
     await lone.context.blocks.queue_resync(block)
-    assert await lone.context.background.resync.step()
+    assert await lone.context.workers.resync.step()
     (trouble,) = (await kinds(lone)).values()
     assert trouble["kind"] == "blocks_missing" and trouble["detail"]["count"] == 1
     assert trouble["actions"]

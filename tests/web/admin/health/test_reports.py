@@ -114,22 +114,22 @@ async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tm
     assert await verdicts(lone.context) == ALL_WELL, "storing the content again repairs it"
 
 
-async def until_loss_is_checked(background):
+async def until_loss_is_checked(workers):
     """A lost block is followed by a thorough check of the others."""
-    await until(lambda: background.losses.tracker.record.open)
-    await background.losses.refresh()
-    await until(lambda: not background.is_checking())
+    await until(lambda: workers.losses.tracker.record.open)
+    await workers.losses.refresh()
+    await until(lambda: not workers.is_checking())
 
 
 async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
     stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
-    background = lone.context.background
-    background.check_presence()
+    workers = lone.context.workers
+    workers.check_presence()
     assert await verdicts(lone.context) == ({"checking"}, "healthy", "warn")
-    background.start()
-    await until_loss_is_checked(background)
+    workers.start()
+    await until_loss_is_checked(workers)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
@@ -138,12 +138,12 @@ async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, t
     await put(lone, await lone.bucket(), b"a", CONTENT)
     stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
     await lone.context.blocks.queue_resync(BLOCK)
-    background = lone.context.background
-    background.start()
-    await until(lambda: background.resync.persistent_errors)
+    workers = lone.context.workers
+    workers.start()
+    await until(lambda: workers.resync.persistent_errors)
     await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
-    await until(lambda: background.resync.failed >= 2)
-    await until_loss_is_checked(background)
+    await until(lambda: workers.resync.failed >= 2)
+    await until_loss_is_checked(workers)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
@@ -151,19 +151,19 @@ async def test_a_check_that_is_under_way_starts_again(lone, monkeypatch):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
     monkeypatch.setattr(presence, "BATCH_BLOCKS", 1)
-    background = lone.context.background
-    background.check_presence()
-    check = background._presence
+    workers = lone.context.workers
+    workers.check_presence()
+    check = workers._presence
     await check.work()
     await lone.context.blocks.files.delete(BLOCK)
-    background.check_presence()
+    workers.check_presence()
     await check.work()
-    assert (check.checked, check.missing, background.resync.length) == (1, 1, 1)
+    assert (check.checked, check.missing, workers.resync.length) == (1, 1, 1)
 
 
 async def test_an_interrupted_upload_is_no_missing_block(lone):
     await lay_out(lone, "z")
-    background, bucket = lone.context.background, await lone.bucket()
+    workers, bucket = lone.context.workers, await lone.bucket()
     async with lone.context.storage.data_writer(bytes.fromhex(bucket), bytes(16)) as writer:
         await writer.add(CONTENT)
         await writer.end()
@@ -171,9 +171,9 @@ async def test_an_interrupted_upload_is_no_missing_block(lone):
         await writer._wait_below(1)
         (block,) = [block async for block in lone.context.blocks.referenced()]
         await lone.context.blocks.files.delete(block)
-        background.check_presence()
-        await background._presence.work()
-        assert (background._presence.checked, background._presence.missing) == (1, 0)
+        workers.check_presence()
+        await workers._presence.work()
+        assert (workers._presence.checked, workers._presence.missing) == (1, 0)
 
 
 async def test_two_spellings_of_a_zone_are_kept_and_warned_about(lone, caplog):
@@ -254,8 +254,8 @@ async def test_a_distrusted_clock_does_not_take_writes(lone, monkeypatch):
 @pytest.mark.parametrize("kind", [each for each in LossKind if each is not LossKind.MISSING_BLOCKS])
 async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     await lay_out(lone, "z")
-    background, monitor = lone.context.background, HealthMonitor(lone.context)
-    record, shown = background.losses.tracker.record, KIND_OF_LOSS[kind].value
+    workers, monitor = lone.context.workers, HealthMonitor(lone.context)
+    record, shown = workers.losses.tracker.record, KIND_OF_LOSS[kind].value
 
     async def alerts(language):
         events = [each for each in await monitor.check() if each.about.kind.value == shown]
@@ -269,8 +269,8 @@ async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     assert "b/0 , b/1 , b/2 , et 67 autres" in named and not await alerts("en")
     (event,) = (each for each in await lone.do("ListClusterEvents") if each["kind"] == shown)
     assert event["detail"]["objectCount"] == 70
-    background.start()
-    await until(lambda: not background.is_checking())
+    workers.start()
+    await until(lambda: not workers.is_checking())
     status = "healthy" if kind is LossKind.REPAIRED else "degraded"
     assert await verdicts(lone.context) == ({shown}, status, "warn")
     (loss,) = (await lone.here("ListLosses"))["losses"]

@@ -23,7 +23,7 @@ async def test_an_object_without_content_stays_a_problem(lone, size, table):
     await lay_out(lone, "z")
     name, context = await lone.bucket(), lone.context
     await put(lone, name, b"a", bytes(size))
-    bucket, objects, losses = bytes.fromhex(name), lone.objects, context.background.losses
+    bucket, objects, losses = bytes.fromhex(name), lone.objects, context.workers.losses
     version = await objects.head(bucket, b"a")
     await context.metadata.drop_partition(table, bucket[0])
     with pytest.raises(BlockMissing):
@@ -31,7 +31,7 @@ async def test_an_object_without_content_stays_a_problem(lone, size, table):
 
     await losses.tracker.record.record(Loss(LossKind.ROWS_LOST, 1, is_final=True))
     assert not (await lone.do("ListClusterTroubles"))["safety"]["readable"]
-    context.background.start()
+    context.workers.start()
     await until(lambda: losses.tracker.unreadable[0])
     await losses.accept(set(LossKind))
     found = await lone.do("ListClusterTroubles")

@@ -371,11 +371,11 @@ async def test_an_expired_key_can_do_nothing_from_that_moment_on(w: S3World) -> 
     target = url.partition(w.host)[2]
     plain = {"host": w.host}
     assert (await w.raw("GET", request_bytes("GET", target, plain))).code == "NoSuchKey"
-    await w.keys.set_expiration(w.key.id, w.clock.now_us() // 1000 + 3_600_000)
+    await w.keys.set_expiration(w.key.id, w.clock.now_ms() + 3_600_000)
     assert (await w.call("GET", f"/{BUCKET}")).status == 200
     w.clock.offset_s = 3_500
     assert (await w.raw("GET", request_bytes("GET", target, plain))).code == "NoSuchKey"
-    await w.keys.set_expiration(w.key.id, w.clock.now_us() // 1000 - 1)
+    await w.keys.set_expiration(w.key.id, w.clock.now_ms() - 1)
     refused = await w.raw("GET", request_bytes("GET", target, plain))
     assert (refused.status, refused.code) == (403, "AccessDenied")
     w.clock.offset_s = 0

@@ -81,7 +81,7 @@ class Vault(Locking):
         body = (await self.call("GET", "/bucket/k", f"retention=&{query}".rstrip("&"))).xml(
             "Retention"
         )
-        now_ms = self.clock.now_us() // 1000
+        now_ms = self.clock.now_ms()
         (found,) = {
             (mode, round((parse_date(until) - now_ms) / 1000 / DAY_S))
             for mode, until in (
@@ -447,7 +447,7 @@ async def test_no_key_changes_the_terms_of_a_vault(w, maximum):
 async def test_making_a_vault_again_is_no_reason_for_a_warning(w):
     await w.make()
     await w.wait(1)
-    now_ms = w.clock.now_us() // 1000
+    now_ms = w.clock.now_ms()
     await w.make()
     assert warnings_for(w.settings, RestorePoint(b"", now_ms - 60_000), now_ms) == []
 

@@ -82,7 +82,7 @@ async def set_retention(
 ) -> ObjectVersion:
     """See `Objects.set_retention`."""
     require_lock(bucket)
-    require_future(retention, storage.now_ms())
+    require_future(retention, storage.clock.now_ms())
     found = await find(storage.tables, bucket.id, key, version_id)
 
     def check(lock: VersionLock, now_ms: int) -> None:

@@ -54,7 +54,7 @@ async def set_public(context: AdminContext, fields: AdminFields) -> Any:
         await _access(context).make_private(bucket)
         settings = SharedSettings(context.storage.tables, context.catalog)
         links = ShareLinks(settings, context.catalog, context.facts.node)
-        await links.revoke_all(bucket.id, context.now_ms())
+        await links.revoke_all(bucket.id, context.clock.now_ms())
     return await bucket_json(context, bucket.id)
 
 

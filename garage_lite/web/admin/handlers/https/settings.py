@@ -92,7 +92,7 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
     from garage_lite.services.certificates.providers import PROVIDERS
 
     has_lego = await service.has_lego()
-    settings, now_ms = service.settings, context.now_ms()
+    settings, now_ms = service.settings, context.clock.now_ms()
     return {
         "settings": settings
         and {

@@ -169,7 +169,11 @@ def _vault_key(context: AdminContext, bucket: Bucket) -> AccessKey | None:
     """Return a valid key of the vault, if it has one."""
     for grant in grants_of(bucket):
         key = context.catalog.key(grant.key_id)
-        if grant.access is Access.VAULT and key is not None and not key.expired(context.now_ms()):
+        if (
+            grant.access is Access.VAULT
+            and key is not None
+            and not key.expired(context.clock.now_ms())
+        ):
             return key
     return None
 

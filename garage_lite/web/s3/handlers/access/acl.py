@@ -184,7 +184,7 @@ def _grants(bits: int) -> list[str]:
 def _acl(context: S3Context, request: S3Request, canned: str | None) -> HttpResponse:
     grants, owners = [_GROUP_READ.format(_GROUPS[canned])] if canned in _GROUPS else [], []
     for key_id, bits in request.bucket.keys.items():
-        key = context.directory.key(key_id)
+        key = context.catalog.key(key_id)
         name = key.name.value if key else ""
         owners += [owner_xml(key_id, name)] if bits & Permission.OWNER else []
         grants += [

@@ -27,7 +27,7 @@ _BLOCK_ROOT: Final = "PublicAccessBlockConfiguration"
 
 
 def access_of(context: S3Context) -> BucketAccess:
-    return BucketAccess(context.buckets, context.directory, context.require_feature)
+    return BucketAccess(context.buckets, context.catalog, context.require_feature)
 
 
 async def put_bucket_policy(context: S3Context, request: S3Request) -> HttpResponse:
