@@ -25,7 +25,7 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = "garage_lite"
 
 LAYERS: tuple[tuple[str, ...], ...] = (
-    ("core.ids", "core.errors", "core.limits", "core.text"),
+    ("core.ids", "core.backoff", "core.errors", "core.limits", "core.text"),
     (
         "core.codec",
         "core.findings",

@@ -9,6 +9,7 @@ nothing of HTTP, S3's wire format or the command line.
     crdt        last-writer-wins register and map
     hlc         hybrid logical clock
     quorum      quorum sizes
+    backoff     the pause between retries
     paxos       CASPaxos acceptor and proposer logic
     lease       read leases
     metrics     counters and histograms

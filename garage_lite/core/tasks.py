@@ -53,6 +53,15 @@ class TaskSet:
                 self._on_error(error)
 
 
+async def wait_for_event(event: asyncio.Event, seconds: float | None) -> bool:
+    """Wait at most `seconds` for the event, and return whether it came. It is not cleared."""
+    try:
+        async with asyncio.timeout(seconds):
+            return await event.wait()
+    except TimeoutError:
+        return False
+
+
 async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
     """Cancel the tasks and wait for them to end, discarding their outcomes.
 

@@ -6,7 +6,13 @@ import asyncio
 
 import pytest
 
-from garage_lite.core.tasks import TaskSet, cancel_and_wait, gather_or_cancel, in_background
+from garage_lite.core.tasks import (
+    TaskSet,
+    cancel_and_wait,
+    gather_or_cancel,
+    in_background,
+    wait_for_event,
+)
 
 
 async def until_cancelled(ended, name):
@@ -74,3 +80,11 @@ async def test_the_first_error_cancels_the_other_steps():
     with pytest.raises(KeyError):
         await gather_or_cancel([until_cancelled(ended, "other"), fail()])
     assert ended == ["other"]
+
+
+async def test_waiting_for_an_event_says_whether_it_came():
+    event = asyncio.Event()
+    assert not await wait_for_event(event, 0)
+    asyncio.get_running_loop().call_soon(event.set)
+    assert await wait_for_event(event, None)
+    assert event.is_set()
