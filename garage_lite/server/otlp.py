@@ -23,7 +23,7 @@ from garage_lite import __version__
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.metrics import Counter
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.tracing import Span, Tracer
 
 log = logging.getLogger(__name__)
@@ -98,11 +98,7 @@ class SpanExporter:
     async def _run(self) -> None:
         async with self._session() as session:
             while True:
-                try:
-                    async with asyncio.timeout(FLUSH_SECONDS):
-                        await self._full.wait()
-                except TimeoutError:
-                    pass
+                await wait_for_event(self._full, FLUSH_SECONDS)
                 self._full.clear()
                 while len(self._queue) >= BATCH_SPANS:
                     await self._send_batch(session)

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
@@ -31,7 +32,7 @@ TAG = 1
 Row = tuple[bytes, bytes]
 
 RETRY_FIRST_US: Final = 60_000_000
-RETRY_DOUBLINGS_MAX: Final = 6
+RETRY_US_MAX: Final = 64 * RETRY_FIRST_US
 DELETE_DELAY_US: Final = BLOCK_DELETE_DELAY_MS * 1000
 LEASE_CHECK_US: Final = DELETE_DELAY_US // 2
 """Delay before rechecking a block that a long read still needs."""
@@ -74,7 +75,7 @@ class ResyncEntry(NamedTuple):
 
 def backoff_us(errors: int) -> int:
     """Return the delay after `errors` consecutive failures."""
-    return RETRY_FIRST_US << min(max(errors, 1) - 1, RETRY_DOUBLINGS_MAX)
+    return backoff(errors, RETRY_FIRST_US, RETRY_US_MAX)
 
 
 def entry_key(block: BlockHash) -> bytes:

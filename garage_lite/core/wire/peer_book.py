@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.wire.address import Address, TcpAddress, parse_tcp_address
 from garage_lite.core.wire.frames import WireDamaged
@@ -236,8 +237,8 @@ class PeerBook:
         for address in tried or ():
             if address in known.addresses:
                 known.addresses[address].failures += 1
-        pause = min(DIAL_FIRST_MS << min(known.attempts, 16), DIAL_MAX_MS)
         known.attempts += 1
+        pause = backoff(known.attempts, DIAL_FIRST_MS, DIAL_MAX_MS)
         if tried is not None and not known.addresses.keys() <= set(tried):
             pause = DIAL_FIRST_MS
         elif known.relayed:

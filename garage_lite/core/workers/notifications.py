@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.notifications.events import Event
 from garage_lite.core.model.notifications.rules import TARGETS
@@ -32,7 +33,7 @@ Send = Callable[[Mapping[str, Any], Event], Awaitable[None]]
 
 def retry_seconds(failures: int) -> float:
     """Return the pause after the given number of consecutive failures, which is at least 1."""
-    return min(FIRST_RETRY_SECONDS * 2.0 ** min(failures - 1, 16), RETRY_SECONDS_MAX)
+    return backoff(failures, FIRST_RETRY_SECONDS, RETRY_SECONDS_MAX)
 
 
 class EventDelivery:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from garage_lite.core.errors import ConfigError
+from garage_lite.core.tasks import wait_for_event
 
 log: Final = logging.getLogger(__name__)
 
@@ -176,11 +177,7 @@ async def watch_certificates(
     """
     watched = list(certificates)
     while True:
-        try:
-            async with asyncio.timeout(RELOAD_CHECK_SECONDS):
-                await wake.wait()
-        except TimeoutError:
-            pass
+        await wait_for_event(wake, RELOAD_CHECK_SECONDS)
         requested = wake.is_set()
         wake.clear()
         await asyncio.to_thread(_refresh_all, watched)

@@ -44,7 +44,7 @@ from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
-from garage_lite.core.tasks import TaskSet, gather_or_cancel
+from garage_lite.core.tasks import TaskSet, gather_or_cancel, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK
 
@@ -278,10 +278,7 @@ class _Attempt:
 
 async def _wait_for_progress(progress: asyncio.Event, seconds: float | None) -> bool:
     """Wait for `progress` and clear it. Return False if it is not set within `seconds`."""
-    try:
-        async with asyncio.timeout(seconds):
-            await progress.wait()
-    except TimeoutError:
+    if not await wait_for_event(progress, seconds):
         return False
     progress.clear()
     return True

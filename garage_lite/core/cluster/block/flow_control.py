@@ -28,7 +28,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.limits import MEMORY_STRAGGLERS
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES, WINDOW_BYTES
 
 BLOCKS_MIN: Final = 3
@@ -134,11 +134,7 @@ class Stragglers:
                 continue
             for sends in [sends for sends in self._blocks if _is_stuck(sends, now)]:
                 self._cancel(sends)
-            try:
-                async with asyncio.timeout(min(until - now, STUCK_SECONDS)):
-                    await self._changed.wait()
-            except TimeoutError:
-                continue
+            await wait_for_event(self._changed, min(until - now, STUCK_SECONDS))
         sends = frozenset(one for one in late if not one.is_done)
         if sends:
             self.held += size

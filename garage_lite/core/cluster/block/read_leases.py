@@ -32,7 +32,7 @@ from garage_lite.core.limits import READ_LEASES_MAX
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
-from garage_lite.core.tasks import TaskSet
+from garage_lite.core.tasks import TaskSet, wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -103,9 +103,7 @@ class ReadLeases:
         self._long_reads[name] += 1
         while not ended.is_set():
             await self._tell_replicas(bucket, HOLD, [name, int(LEASE_SECONDS)])
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RENEW_SECONDS):
-                    await ended.wait()
+            await wait_for_event(ended, RENEW_SECONDS)
         self._long_reads[name] -= 1
         if not self._long_reads[name]:
             del self._long_reads[name]

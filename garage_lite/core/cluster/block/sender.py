@@ -15,6 +15,7 @@ The layout determines the replicas. This module must not know why a block is bei
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import traceback
 from collections import defaultdict
@@ -22,6 +23,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.block.format import StoredBlock, plain_size
 from garage_lite.core.cluster.block.flow_control import (
     BlockSend,
@@ -199,9 +201,8 @@ class BlockSender:
         if node == self._cluster.node:
             await self._service.keep(block, stored, references, rows, verify=False)
             return
-        pause = BUSY_SECONDS
         async with self._windows[node].reserve(stored.size):
-            while True:
+            for failures in itertools.count(1):
                 try:
                     return await self._stream(
                         sending, lookup, node, block, stored, references, rows, background=False
@@ -209,8 +210,7 @@ class BlockSender:
                 except PeerFailed as error:
                     if error.code != BUSY:
                         raise
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, BUSY_SECONDS_MAX)
+                await asyncio.sleep(backoff(failures, BUSY_SECONDS, BUSY_SECONDS_MAX))
 
     async def _stream(
         self,

@@ -27,7 +27,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.sync.recovery import Incarnation
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger(__name__)
@@ -235,11 +235,7 @@ class PeerIncarnations:
                     self._in_flight.add(node)
                     greetings.create_task(self._try_hello(node))
                 pause = POLL_SECONDS if self._recovering.confirmed else UNCONFIRMED_POLL_SECONDS
-                try:
-                    async with asyncio.timeout(pause):
-                        await self._wake.wait()
-                except TimeoutError:
-                    continue
+                await wait_for_event(self._wake, pause)
 
     async def _try_hello(self, node: NodeId) -> None:
         try:

@@ -29,6 +29,7 @@ from garage_lite.core.sync.digest import Shard, shard_of
 from garage_lite.core.sync.recovery import RecoveryProgress, recovered
 from garage_lite.core.table.schema import is_local
 from garage_lite.core.table.specs import SPECS, TableGroup
+from garage_lite.core.tasks import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -204,11 +205,7 @@ class RecoveryTracker:
         arrived."""
         if self.confirmed:
             return False
-        try:
-            async with asyncio.timeout(CONFIRMATION_WAIT_SECONDS):
-                return await self._peer_reported.wait()
-        except TimeoutError:
-            return False
+        return await wait_for_event(self._peer_reported, CONFIRMATION_WAIT_SECONDS)
 
     async def begin(self, reason: str, *, stale: bool) -> None:
         """Begin a recovery, discarding any earlier progress. The state is durable on return.

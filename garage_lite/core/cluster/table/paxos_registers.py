@@ -14,6 +14,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
 from garage_lite.core.cluster.table.paxos_acceptor import (
@@ -364,7 +365,7 @@ class PaxosRegisters:
         if asyncio.get_running_loop().time() > until:
             raise proposer.last_error or Unavailable("too many concurrent changes; try again")
         usual = max(proposer.phase_seconds(), _PAUSE_SECONDS_MIN)
-        longest = min(usual * 2 ** min(attempt, 10), _PAUSE_SECONDS_MAX)
+        longest = backoff(attempt + 1, usual, _PAUSE_SECONDS_MAX)
         part = int.from_bytes(self._entropy.token(4), "big") / 2**32
         await asyncio.sleep(part * longest)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Final
 
 from garage_lite.core.block.space import (
@@ -24,6 +24,7 @@ from garage_lite.core.block.space import (
 from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import DiskFull, InvalidArgument
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
+from garage_lite.core.tasks import wait_for_event
 
 NO_ROOM_FOR_METADATA: Final = "disk full: there is no room for metadata"
 _LIMIT: Final = "storage limit"
@@ -89,9 +90,7 @@ class StorageSpace:
     async def wait_until_counted(self, seconds: float) -> None:
         """If a limit is set, wait at most `seconds` for `counted`."""
         if self.limit is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(seconds):
-                    await self.counted.wait()
+            await wait_for_event(self.counted, seconds)
 
     @property
     def used_bytes(self) -> int:

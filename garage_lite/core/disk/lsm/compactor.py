@@ -28,6 +28,7 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.disk.lsm.dead_rows import DeadRows
 from garage_lite.core.disk.lsm.live_files import Entries, LiveFiles
 from garage_lite.core.disk.lsm.memtables import Memtables
@@ -73,7 +74,7 @@ class _Attempt:
     retry_free_bytes: int
     """Free space at or above which the job is retried immediately."""
     retry_at: float
-    delay: float
+    failures: int
 
 
 @dataclass(slots=True)
@@ -100,8 +101,9 @@ class DiskFullBackoff:
     def failed(self, job: str, free: int, now: float) -> None:
         """Record that a job ran out of space. `free` is the free space when it began."""
         last = self._failed.get(job)
-        delay = DELAY_SECONDS_MIN if last is None else min(2 * last.delay, DELAY_SECONDS_MAX)
-        self._failed[job] = _Attempt(free + free // 4 + MIB, now + delay, delay)
+        failures = 1 if last is None else last.failures + 1
+        delay = backoff(failures, DELAY_SECONDS_MIN, DELAY_SECONDS_MAX)
+        self._failed[job] = _Attempt(free + free // 4 + MIB, now + delay, failures)
 
     def succeeded(self, job: str) -> None:
         self._failed.pop(job, None)

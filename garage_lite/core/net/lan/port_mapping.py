@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable
 from typing import Final, TypeVar
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import BadContent, Unavailable
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import TcpAddress
@@ -174,7 +175,7 @@ class PortMapper:
         self._external_port = 0
         self._granted = self._checked = 0.0
         """Times of the last grant and of the last check of the epoch."""
-        self._retry_seconds = FIRST_RETRY_SECONDS
+        self._failures = 0
         self._task: asyncio.Task[None] | None = None
         self._due = 0.0
         """Time of the next request, on the event loop's clock."""
@@ -202,7 +203,7 @@ class PortMapper:
                 raise
             self._granted = self._checked = asyncio.get_running_loop().time()
             self._due = self._granted + mapping.seconds / 2
-            self._retry_seconds = FIRST_RETRY_SECONDS
+            self._failures = 0
             self._set(mapping)
             return mapping
 
@@ -256,6 +257,7 @@ class PortMapper:
                     await self.open()
                 except Unavailable as error:
                     log.warning("%s: %s", warning, error.message)
-                    self._due = loop.time() + self._retry_seconds
-                    self._retry_seconds = min(2 * self._retry_seconds, RETRY_SECONDS)
+                    self._failures += 1
+                    pause = backoff(self._failures, FIRST_RETRY_SECONDS, RETRY_SECONDS)
+                    self._due = loop.time() + pause
             await asyncio.sleep(CHECK_SECONDS)

@@ -24,6 +24,7 @@ from garage_lite.core.net.rpc.session import (
     Session,
 )
 from garage_lite.core.net.rpc.transport import Link, Unreachable, connect
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.core.wire.handshake import SEED_BYTES, Handshake
 from garage_lite.core.wire.interfaces import WILDCARDS
@@ -77,11 +78,7 @@ class Connector:
             due_ms = self._book.next_due_ms()
             seconds = None if due_ms is None else max(due_ms - self._local.monotonic_ms(), 1) / 1000
             self._wake.clear()
-            try:
-                async with asyncio.timeout(seconds):
-                    await self._wake.wait()
-            except TimeoutError:
-                continue
+            await wait_for_event(self._wake, seconds)
 
     async def connect(self, peer: Peer) -> None:
         """Connect to a node at this address now. Raises Unreachable and the errors of

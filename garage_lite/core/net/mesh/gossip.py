@@ -23,6 +23,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Admission, StateStore
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.ports import Clock
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import read_members
@@ -154,10 +155,7 @@ class Gossip:
     async def run(self) -> None:
         """Forward changes and exchange state periodically, until cancelled."""
         while True:
-            try:
-                async with asyncio.timeout(ROUND_SECONDS):
-                    await self._news.wait()
-            except TimeoutError:
+            if not await wait_for_event(self._news, ROUND_SECONDS):
                 await self._exchange_with_one()
                 continue
             await asyncio.sleep(COALESCE_SECONDS)

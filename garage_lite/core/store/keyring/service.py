@@ -16,7 +16,6 @@ cluster without a recorded key sends no message and reads no file.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple
@@ -50,7 +49,7 @@ from garage_lite.core.store.keyring.keys import (
 )
 from garage_lite.core.store.keyring.records import PREFIX, KeyRecord, key_records
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.wire.features import Feature
 
 log = logging.getLogger(__name__)
@@ -381,9 +380,7 @@ class Keyring:
             self._wake.clear()
             if self.records():
                 await self.synchronize()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ROUND_SECONDS):
-                    await self._wake.wait()
+            await wait_for_event(self._wake, ROUND_SECONDS)
 
 
 def _parse_message(payload: Any) -> tuple[list[str], list[bytes]]:

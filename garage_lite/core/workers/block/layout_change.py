@@ -30,6 +30,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
@@ -116,12 +117,8 @@ class BlockMoveWorker:
         return True
 
     async def wait(self) -> None:
-        try:
-            async with asyncio.timeout(POLL_SECONDS):
-                await self._wake.wait()
-        except TimeoutError:
-            return
-        self._wake.clear()
+        if await wait_for_event(self._wake, POLL_SECONDS):
+            self._wake.clear()
 
     def progress(self) -> WorkerProgress:
         left = self._changed().bit_count()

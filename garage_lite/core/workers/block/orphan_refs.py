@@ -29,7 +29,6 @@ deleted.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
@@ -57,7 +56,7 @@ from garage_lite.core.model.rowkeys import (
     ref_check_row,
 )
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import map_bounded
+from garage_lite.core.tasks import map_bounded, wait_for_event
 from garage_lite.core.workers.runtime.repair import quorums_intersect
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 
@@ -130,9 +129,7 @@ class RefCheckWorker:
         return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(POLL_SECONDS):
-                await self._wake.wait()
+        await wait_for_event(self._wake, POLL_SECONDS)
         self._wake.clear()
 
     def progress(self) -> WorkerProgress:

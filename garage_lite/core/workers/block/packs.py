@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Final, NamedTuple
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.pack_index import garbage_row
 from garage_lite.core.block.resync import resync_rows
@@ -37,7 +38,7 @@ FULL_RETRY_US_MAX: Final = 20_000_000
 
 class _Retry(NamedTuple):
     at_us: int
-    wait_us: int
+    retries: int
     request: bytes | None
     """The pack's request at the failure. A deletion or a repair changes it, and ends the wait."""
 
@@ -152,9 +153,10 @@ class PackWorker:
         """Try a pack again in the next pass, and after further errors at growing intervals."""
         last = self._retries.get(pack)
         most_us = FULL_RETRY_US_MAX if isinstance(error, DiskFull) else RETRY_US_MAX
-        wait_us = 0 if last is None else min(max(2 * last.wait_us, RETRY_US_MIN), most_us)
+        retries = 0 if last is None else last.retries + 1
+        wait_us = backoff(retries, RETRY_US_MIN, most_us) if retries else 0
         at_us = self._store.clock.monotonic_us() + wait_us
-        self._retries[pack] = _Retry(at_us, wait_us, self._blocks.index.latest(garbage_row(pack)))
+        self._retries[pack] = _Retry(at_us, retries, self._blocks.index.latest(garbage_row(pack)))
 
     def _must_wait(self, pack: bytes) -> bool:
         retry = self._retries.get(pack)

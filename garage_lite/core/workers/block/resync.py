@@ -41,7 +41,7 @@ from garage_lite.core.errors import BlockMissing, NodeError, StorageFailed, Unav
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_of, local_row
-from garage_lite.core.tasks import map_bounded
+from garage_lite.core.tasks import map_bounded, wait_for_event
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 from garage_lite.core.workers.runtime.variables import (
     RESYNC_TRANQUILITY,
@@ -128,12 +128,8 @@ class ResyncQueue:
 
     async def until_due(self) -> None:
         """Wait for `notify`, or for at most POLL_SECONDS."""
-        try:
-            async with asyncio.timeout(POLL_SECONDS):
-                await self._wake.wait()
-        except TimeoutError:
-            return
-        self._wake.clear()
+        if await wait_for_event(self._wake, POLL_SECONDS):
+            self._wake.clear()
 
     async def step(self) -> int:
         """Concurrently process the first due blocks that no other worker has taken.

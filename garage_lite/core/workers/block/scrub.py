@@ -37,6 +37,7 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -146,12 +147,8 @@ class ScrubWorker:
         return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
-        try:
-            async with asyncio.timeout(POLL_SECONDS):
-                await self._wake.wait()
-        except TimeoutError:
-            return
-        self._wake.clear()
+        if await wait_for_event(self._wake, POLL_SECONDS):
+            self._wake.clear()
 
     def progress(self) -> WorkerProgress:
         state = self.state

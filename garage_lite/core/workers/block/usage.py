@@ -11,7 +11,6 @@ for the metadata store's own schedule.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
@@ -19,6 +18,7 @@ from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.ports import Clock
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -80,9 +80,9 @@ class UsageWorker:
             self._recount = recount
 
     async def wait(self) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None if self._space.limit is None else SAVE_SECONDS):
-                await self._space.limit_changed.wait()
+        await wait_for_event(
+            self._space.limit_changed, None if self._space.limit is None else SAVE_SECONDS
+        )
 
     def progress(self) -> WorkerProgress:
         if self._space.limit is None:

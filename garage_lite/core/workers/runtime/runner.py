@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
+from garage_lite.core.tasks import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -224,11 +225,7 @@ class WorkerRunner:
         return StepResult(WorkerState.THROTTLED, int(BACKOFF_BASE**power * 1_000_000))
 
     async def _sleep(self, seconds: float) -> None:
-        try:
-            async with asyncio.timeout(seconds):
-                await self._stopping.wait()
-        except TimeoutError:
-            return
+        await wait_for_event(self._stopping, seconds)
 
     async def _wait_for_work(self, entry: _Entry) -> None:
         """Wait until the worker signals new work or the runner stops."""

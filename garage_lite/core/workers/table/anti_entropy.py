@@ -38,7 +38,7 @@ from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.sync.digest import SHARDS, Shard
 from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
-from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
@@ -240,10 +240,7 @@ class AntiEntropyWorker:
         if self._wanted or self._is_needed():
             due_us = min(due_us, self._retry_us)
         seconds = max(0.1, (due_us - self._now_us()) / 1_000_000)
-        try:
-            async with asyncio.timeout(seconds):
-                await self._wake.wait()
-        except TimeoutError:
+        if not await wait_for_event(self._wake, seconds):
             return
         self._wake.clear()
         self._retry_us = 0

@@ -19,7 +19,6 @@ are left. It uses the ordinary Paxos endpoints, so those replicas need not know 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import math
 from typing import Final, NamedTuple
@@ -32,7 +31,7 @@ from garage_lite.core.errors import InvalidArgument, NodeError
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.net.rpc.session import RpcRequest
-from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.wire.send_queue import URGENT
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
@@ -135,9 +134,7 @@ class DeadNodeWorker:
 
     async def wait(self) -> None:
         changing = len(self._layout.history.active) > 1
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(POLL_SECONDS if changing else None):
-                await self._wake.wait()
+        await wait_for_event(self._wake, POLL_SECONDS if changing else None)
         self._wake.clear()
 
     def progress(self) -> WorkerProgress:
