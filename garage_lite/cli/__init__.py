@@ -16,7 +16,6 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
     shell/         argument parsing, help, dispatch and terminal output
     remote/        commands that call a running node's Admin API
     local/         commands that run a node or work on local files
-    export/        the `export` command
 """
 
 from __future__ import annotations

@@ -709,7 +709,7 @@ _REPAIRS: Final = (
         value_option(
             "--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects", kind="file"
         ),
-        run="export.command:export",
+        run="local.export:export",
     ),
 )
 

@@ -32,9 +32,9 @@ from garage_lite.services.backup import remote
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.certificates.feature import HttpsFeature
+from garage_lite.services.export.operations import export_operations
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
-from garage_lite.web.admin.export import export_operations
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.health import network
 from garage_lite.web.admin.health.monitor import HealthMonitor

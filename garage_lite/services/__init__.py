@@ -2,5 +2,6 @@
 
 backup/        backup and restore of a single node
 certificates/  a domain with automatic certificates, for S3 and websites
+export/        a bucket written as ordinary files, from a running or a stopped node
 transfer/      import from and mirroring to other S3 servers
 """

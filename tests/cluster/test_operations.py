@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
-from tests.cli.export.folders import contents
 from tests.cluster.load import BUCKET, client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
+from tests.services.export.folders import contents
 from tests.stored_blocks import stored_blocks
 
 OBJECTS = {

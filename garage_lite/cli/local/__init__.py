@@ -8,6 +8,7 @@ join           `node join`
 recovery       `recovery-kit create` and `recovery-kit restore`
 backup         `backup create`, `verify` and `restore`, and the schedule
 cluster_key    the `cluster-key` commands
+export         `export`
 doctor         offline check and repair of a stopped node
 update         `update`
 schema         `admin-api-schema`

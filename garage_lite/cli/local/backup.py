@@ -15,11 +15,12 @@ from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, print_table
-from garage_lite.cli.shell.terminal import is_terminal, print_warning, printable
+from garage_lite.cli.shell.terminal import is_terminal, print_warning
 from garage_lite.config import embedded_directory, find_config_file
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.net.rpc.transport import Unreachable
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination

@@ -9,12 +9,11 @@ from typing import Any
 from garage_lite.cli.local.recovery import read_phrase
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.core.text.normalize import decode_or_guess, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
 from garage_lite.services.backup.folder import Folder
 from garage_lite.services.backup.settings import saved_files

@@ -15,11 +15,10 @@ from typing import Final
 
 from garage_lite.appliance.restore import has_other_copies, restore_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.config import Config
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.core.text.normalize import decode_or_guess, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN
 

@@ -7,7 +7,7 @@ from typing import Any
 from garage_lite.cli.remote.key import expiry
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
-from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.normalize import printable
 
 
 async def list_tokens(context: Context, api: Api) -> None:

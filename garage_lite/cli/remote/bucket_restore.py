@@ -12,8 +12,9 @@ from typing import Any, Final
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, format_time_utc, print_table
-from garage_lite.cli.shell.terminal import print_warning, printable
+from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size

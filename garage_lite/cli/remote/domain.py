@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, or_dash, print_table
-from garage_lite.cli.shell.terminal import print_error, printable
-from garage_lite.core.text.normalize import decode_or_guess, trim, unquote
+from garage_lite.cli.shell.terminal import print_error
+from garage_lite.core.text.normalize import decode_or_guess, printable, trim, unquote
 
 _FILE_BYTES_MAX: Final = 60_000
 _POLL_SECONDS: Final = 0.5

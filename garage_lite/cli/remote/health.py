@@ -8,10 +8,10 @@ from typing import Any
 
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.notices import NoticeKind
+from garage_lite.core.text.normalize import printable
 from garage_lite.web.admin.handlers.durability import zone_warning_text
 from garage_lite.web.admin.health.messages import notice_text, objects_text, sentence_of
 from garage_lite.web.i18n import translate

@@ -13,8 +13,9 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
-from garage_lite.cli.shell.terminal import is_terminal, printable
+from garage_lite.cli.shell.terminal import is_terminal
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 

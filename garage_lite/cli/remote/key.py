@@ -19,7 +19,7 @@ from garage_lite.cli.shell.tables import (
     print_table,
     short_id,
 )
-from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_duration_ms
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, capacity, comma_separated, print_table, short_id
-from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_size
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.health.losses import METADATA_KINDS, LossKind
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 from garage_lite.web.i18n import translate

@@ -15,9 +15,8 @@ from typing import Any, Final
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.text.documents import json_problem, repair_json
-from garage_lite.core.text.normalize import decode_text
+from garage_lite.core.text.normalize import decode_text, printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 

@@ -10,8 +10,8 @@ from typing import Any
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.ids import NODE_ID_BYTES
+from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_duration_ms, parse_size
 
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
-from garage_lite.cli.shell.terminal import print_error, printable
-from garage_lite.core.text.normalize import decode_or_guess, trim
+from garage_lite.cli.shell.terminal import print_error
+from garage_lite.core.text.normalize import decode_or_guess, printable, trim
 
 _EVENTS: Final = {
     "created": "s3:ObjectCreated:*",

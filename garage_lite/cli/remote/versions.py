@@ -9,7 +9,7 @@ from typing import Any, Final
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import print_table
-from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 
 _EXAMPLES_MAX: Final = 10

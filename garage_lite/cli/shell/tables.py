@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
-from garage_lite.cli.shell.terminal import printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.system import offset_ms
 from garage_lite.units import format_size
 

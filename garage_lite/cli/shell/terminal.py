@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from typing import Final, TextIO
 
-_CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f]")
+from garage_lite.core.text.normalize import printable
+
 _RED: Final = "31"
 _YELLOW: Final = "33"
 
@@ -21,12 +21,6 @@ def print_error(message: str) -> None:
 def print_warning(message: str) -> None:
     """Print an empty line and `WARNING: message` to stdout."""
     print(f"\n{_coloured('WARNING:', _YELLOW, sys.stdout)} {printable(message)}")
-
-
-def printable(text: str) -> str:
-    """Escape control characters, including the C1 range. Names from clients and other nodes are
-    untrusted."""
-    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 
 
 def printable_lines(text: str) -> str:

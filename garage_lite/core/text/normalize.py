@@ -22,6 +22,7 @@ DOUBLE_QUOTES: Final = "\u201c\u201d\u201e\u201f\u00ab\u00bb"
 SINGLE_QUOTES: Final = "\u2018\u2019\u201a\u201b"
 QUOTES: Final = f"\"'`{DOUBLE_QUOTES}{SINGLE_QUOTES}"
 
+_CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f]")
 _KINDS: Final = (
     (DOUBLE_QUOTES, '"', "a curly quote"),
     (SINGLE_QUOTES, "'", "a curly quote"),
@@ -116,3 +117,9 @@ def typographic_character(text: str) -> str:
 def composed(text: str) -> str:
     """Join letters and their accents, which macOS can store separately."""
     return unicodedata.normalize("NFC", text)
+
+
+def printable(text: str) -> str:
+    """Escape control characters, including the C1 range. Names from clients and other nodes are
+    untrusted."""
+    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)

@@ -3,7 +3,6 @@ page and the manual.
 
     service        HTTP server and request routing
     operations     table of all Admin API operations
-    export         the RPC operations behind `garage-lite export`
     bucket_restore the operations that restore a bucket to an earlier time, or purge later writes
     imports        the operations that import buckets from another server
     fan_out        runs an operation on several nodes

@@ -8,9 +8,9 @@ import shutil
 import pytest
 
 from garage_lite.cli import main
-from tests.cli.export.folders import contents, files, records
 from tests.release.archives import unpack
 from tests.release.dataset import MIB, SSE_C, noise, text
+from tests.services.export.folders import contents, files, records
 
 
 @pytest.fixture(scope="module")

@@ -3,12 +3,12 @@
 import json
 import shutil
 
-from garage_lite.cli.export.folder import MANIFEST
-from garage_lite.cli.export.paths import STATE_DIRECTORY
 from garage_lite.config import CLUSTER_KEYS_NAME
-from tests.cli.export.folders import contents
+from garage_lite.services.export.folder import MANIFEST
+from garage_lite.services.export.paths import STATE_DIRECTORY
 from tests.cli.export.test_running_node import export, running  # noqa: F401
 from tests.release.dataset import MIB, noise
+from tests.services.export.folders import contents
 
 SECRET, PUBLIC = noise("secret", 24).hex().encode(), noise("public", 24).hex().encode()
 SSE = {"ServerSideEncryption": "AES256"}

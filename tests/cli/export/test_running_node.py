@@ -8,9 +8,9 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.cli.export.folders import contents, files, records
 from tests.process import PROGRAM, REGION, NodeProcess
 from tests.release.dataset import MIB, noise
+from tests.services.export.folders import contents, files, records
 from tests.stored_blocks import stored_blocks
 
 

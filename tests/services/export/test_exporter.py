@@ -6,16 +6,15 @@ import os
 
 import pytest
 
-from garage_lite.cli.export import source as source_module
-from garage_lite.cli.export import tree
-from garage_lite.cli.export.exporter import Exporter
-from garage_lite.cli.export.folder import open_folder
-from garage_lite.cli.export.manifest import bucket_record
-from garage_lite.cli.export.source import BucketFacts, Content, Unreadable
-from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
-from tests.cli.export.folders import STATE, contents, files, records
+from garage_lite.services.export import source as source_module
+from garage_lite.services.export import tree
+from garage_lite.services.export.exporter import Exporter
+from garage_lite.services.export.folder import open_folder
+from garage_lite.services.export.manifest import bucket_record
+from garage_lite.services.export.source import BucketFacts, Content, ExportFailed, Unreadable
+from tests.services.export.folders import STATE, contents, files, records
 
 BUCKET = bytes(32)
 MTIME_MS = 1_700_000_000_123
@@ -168,13 +167,13 @@ async def test_an_object_deleted_after_the_listing_is_recorded(tmp_path):
 
 async def test_a_folder_that_is_in_use_is_refused(tmp_path):
     (tmp_path / "mine").write_bytes(b"x")
-    with pytest.raises(CommandFailed, match="is not empty"):
+    with pytest.raises(ExportFailed, match="is not empty"):
         await export(MemorySource({}), tmp_path)
     assert os.listdir(tmp_path) == ["mine"]
     out = tmp_path / "out"
-    with open_folder(str(out), b"\1" * 32), pytest.raises(CommandFailed, match="another export"):
+    with open_folder(str(out), b"\1" * 32), pytest.raises(ExportFailed, match="another export"):
         await export(MemorySource({}), out)
-    with pytest.raises(CommandFailed, match="another bucket"):
+    with pytest.raises(ExportFailed, match="another bucket"):
         await export(MemorySource({}), out)
 
 

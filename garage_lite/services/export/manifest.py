@@ -11,8 +11,6 @@ import json
 import re
 from typing import Any, Final
 
-from garage_lite.cli.export.paths import key_text
-from garage_lite.cli.export.source import BucketFacts, Entry
 from garage_lite.core.model.access.settings import access_documents
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
@@ -21,6 +19,8 @@ from garage_lite.core.model.objects import ChecksumType, ObjectVersion
 from garage_lite.core.model.tags import from_attributes, from_document
 from garage_lite.core.model.vault import MAX_RETENTION, is_vault
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
+from garage_lite.services.export.paths import key_text
+from garage_lite.services.export.source import BucketFacts, Entry
 from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
 from garage_lite.web.admin.protocol.fields import format_date
 

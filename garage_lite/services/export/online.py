@@ -1,4 +1,4 @@
-"""The export source that reads through a running node. See web/admin/export.py for the calls."""
+"""The export source that reads through a running node. See operations.py for the calls."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
-from garage_lite.cli.export.source import BucketFacts, Content, Entry, Unreadable
-from garage_lite.cli.shell.context import CALL_SECONDS, CommandFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
@@ -16,7 +14,9 @@ from garage_lite.core.net.rpc.session import JSON_API, CallTimedOut, RpcClient, 
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.wire.mux import BUSY, PeerFailed
+from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 
+CALL_SECONDS: Final = 60.0
 STALL_SECONDS: Final = 300.0
 """Maximum wait for the next bytes of an object. A busy node makes a read wait for memory."""
 _RETRY_SECONDS: Final = (0.1, 1.0)
@@ -33,7 +33,7 @@ class OnlineSource:
 
     @classmethod
     async def open(cls, client: RpcClient, name: str) -> OnlineSource:
-        """Find a bucket by global alias or id prefix. Raises CommandFailed."""
+        """Find a bucket by global alias or id prefix. Raises ExportFailed."""
         try:
             info = (await _call(client, "GetBucketInfo", {"search": name})).payload
             bucket_id = BucketId(bytes.fromhex(info["id"]))
@@ -47,7 +47,7 @@ class OnlineSource:
                 text = f"the node cannot read the bucket: {error.message}\n{_USE_DISKS}"
             else:
                 text = error.message
-            raise CommandFailed(text) from error
+            raise ExportFailed(text) from error
         return cls(client, BucketFacts(bucket_id, Bucket.decode(bucket_id, row), info["objects"]))
 
     async def rows(self) -> AsyncIterator[Sequence[tuple[bytes, bytes]]]:
@@ -57,7 +57,7 @@ class OnlineSource:
                 reply = await _call(self._client, "export/rows", [self.bucket.id, start])
             except PeerFailed as error:
                 text = f"the node cannot list the bucket: {error.message}\n{_USE_DISKS}"
-                raise CommandFailed(text) from error
+                raise ExportFailed(text) from error
             rows, start, *_ = reply.payload
             yield rows
 

@@ -12,13 +12,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.cli import INTERRUPTED
-from garage_lite.cli.export.exporter import Exporter, Totals, in_thread, is_renamed
-from garage_lite.cli.export.folder import MANIFEST, open_folder
-from garage_lite.cli.export.manifest import Record, bucket_record
-from garage_lite.cli.export.offline import OfflineSource
-from garage_lite.cli.export.online import OnlineSource
-from garage_lite.cli.export.paths import STATE_DIRECTORY
-from garage_lite.cli.export.source import Source
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
@@ -32,6 +25,13 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
+from garage_lite.services.export.folder import MANIFEST, open_folder
+from garage_lite.services.export.manifest import Record, bucket_record
+from garage_lite.services.export.offline import OfflineSource
+from garage_lite.services.export.online import OnlineSource
+from garage_lite.services.export.paths import STATE_DIRECTORY
+from garage_lite.services.export.source import ExportFailed, ExportSource
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
 
@@ -52,6 +52,8 @@ def export(context: Context) -> int:
         output.clear()
         print_error(f"interrupted. {_RESUME}")
         return INTERRUPTED
+    except ExportFailed as error:
+        raise CommandFailed(str(error)) from error
     finally:
         output.clear()
     _print_totals(totals, context.values["dir"], output)
@@ -127,7 +129,7 @@ async def _show_progress(exporter: Exporter, expected: int | None, output: _Outp
 
 async def _open_source(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
-) -> Source:
+) -> ExportSource:
     """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
     values, name = context.values, context.values["bucket"]
     use_disks = values["offline"] or values["metadata_dir"] is not None or bool(values["data_dir"])

@@ -17,20 +17,20 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Final, TypeVar
 
-from garage_lite.cli.export.folder import Folder, Outcome, write_all
-from garage_lite.cli.export.manifest import Position, Record, object_record, position
-from garage_lite.cli.export.paths import key_text, map_key
-from garage_lite.cli.export.source import (
+from garage_lite.core.limits import KIB
+from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.services.export.folder import Folder, Outcome, write_all
+from garage_lite.services.export.manifest import Position, Record, object_record, position
+from garage_lite.services.export.paths import key_text, map_key
+from garage_lite.services.export.source import (
     Content,
     DamagedEntry,
     Entry,
-    Source,
+    ExportSource,
     Unreadable,
     entries,
     with_prefixes,
 )
-from garage_lite.core.limits import KIB
-from garage_lite.core.store.objects.sse_c import CustomerKey
 
 T = TypeVar("T")
 
@@ -79,7 +79,7 @@ class Exporter:
 
     def __init__(
         self,
-        source: Source,
+        source: ExportSource,
         folder: Folder,
         report: Callable[[Record], None],
         *,

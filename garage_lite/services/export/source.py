@@ -19,6 +19,10 @@ LOOKAHEAD_MAX: Final = 1000
 """Maximum number of entries searched for a key that makes an earlier key a directory."""
 
 
+class ExportFailed(Exception):
+    """The export cannot start or continue. The message is shown to the user."""
+
+
 class Unreadable(Exception):
     """One object cannot be exported. The export continues with the others."""
 
@@ -58,7 +62,7 @@ class Content(NamedTuple):
     """Must be read to its end, unless the source is closed next. May raise Unreadable."""
 
 
-class Source(Protocol):
+class ExportSource(Protocol):
     """One bucket. Any error other than Unreadable ends the export."""
 
     bucket: BucketFacts
@@ -79,7 +83,7 @@ class Source(Protocol):
         ...
 
 
-async def entries(source: Source) -> AsyncIterator[Entry | DamagedEntry]:
+async def entries(source: ExportSource) -> AsyncIterator[Entry | DamagedEntry]:
     """Yield the live versions and delete markers in key order, newest first within a key."""
     name, live, current = None, LiveVersionFilter(), True
     async for batch in source.rows():

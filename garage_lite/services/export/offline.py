@@ -11,11 +11,6 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
-from garage_lite.cli.export.exporter import in_thread
-from garage_lite.cli.export.paths import key_text
-from garage_lite.cli.export.source import BucketFacts, Content, Entry, Unreadable
-from garage_lite.cli.shell.context import CommandFailed
-from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.block.pack_format import Location
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.disk.lsm.salvage import ReadableRows
@@ -40,7 +35,11 @@ from garage_lite.core.store.objects.sse_c import (
     SseCipher,
     cipher_for,
 )
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
+from garage_lite.services.export.exporter import in_thread
+from garage_lite.services.export.paths import key_text
+from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 
 T = TypeVar("T")
 
@@ -56,7 +55,7 @@ class OfflineSource:
     def __init__(
         self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str, keys: ClusterKeys
     ) -> None:
-        """Find a bucket by alias or id prefix. This blocks. Raises CommandFailed."""
+        """Find a bucket by alias or id prefix. This blocks. Raises ExportFailed."""
         self._rows = rows
         self._blocks = blocks
         self._cluster_keys = keys
@@ -267,7 +266,7 @@ def _find_bucket(rows: ReadableRows, name: str) -> BucketId:
         lines.append(f"  {each.hex()[:16]}  {printable(label)}")
     if len(shown) > _SHOWN_MAX:
         lines.append(f"  and {len(shown) - _SHOWN_MAX} more")
-    raise CommandFailed("\n".join(lines))
+    raise ExportFailed("\n".join(lines))
 
 
 def _buckets_with_objects(rows: ReadableRows) -> Iterator[BucketId]:

@@ -29,15 +29,15 @@ from typing import BinaryIO, Final
 
 from blake3 import blake3
 
-from garage_lite.cli.export import manifest
-from garage_lite.cli.export.manifest import FORMAT, Record, position
-from garage_lite.cli.export.paths import STATE_DIRECTORY, KeyPath, folded
-from garage_lite.cli.export.tree import Tree, open_directory, stat_entry, sync_directory
-from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.ids import BucketId
+from garage_lite.services.export import manifest
+from garage_lite.services.export.manifest import FORMAT, Record, position
+from garage_lite.services.export.paths import STATE_DIRECTORY, KeyPath, folded
+from garage_lite.services.export.source import ExportFailed
+from garage_lite.services.export.tree import Tree, open_directory, stat_entry, sync_directory
 
 MANIFEST: Final = "manifest.jsonl"
 _OWNER: Final = "owner.json"
@@ -213,7 +213,7 @@ class Folder:
 def open_folder(path: str, bucket: BucketId) -> Iterator[Folder]:
     """Open a new or empty directory, or the folder of an earlier export of this bucket.
 
-    Raises CommandFailed for any other directory, which is then unchanged. Raises OSError.
+    Raises ExportFailed for any other directory, which is then unchanged. Raises OSError.
     """
     if not os.path.lexists(path):
         make_directory_durably(LocalFiles(), os.path.abspath(path))
@@ -221,7 +221,7 @@ def open_folder(path: str, bucket: BucketId) -> Iterator[Folder]:
         root = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         stack.callback(os.close, root)
         if not try_lock(root, shared=False):
-            raise CommandFailed(f"another export is writing to {path}")
+            raise ExportFailed(f"another export is writing to {path}")
         is_new = _check_owner(root, path, bucket)
         state = open_directory(root, STATE_DIRECTORY, create=True)
         stack.callback(os.close, state)
@@ -241,7 +241,7 @@ def open_folder(path: str, bucket: BucketId) -> Iterator[Folder]:
 
 
 def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
-    """Return whether no export has used the directory yet. Raises CommandFailed if it is in use
+    """Return whether no export has used the directory yet. Raises ExportFailed if it is in use
     for something else."""
     text, names = b"", []
     if stat_entry(root, STATE_DIRECTORY) is not None:
@@ -257,7 +257,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
         with os.scandir(root) as found:
             foreign = any(each.name not in (STATE_DIRECTORY, "lost+found") for each in found)
         if foreign or set(names) - {_OWNER}:
-            raise CommandFailed(
+            raise ExportFailed(
                 f"{path} is not empty and is not the folder of an earlier export. Choose a new or "
                 "empty directory."
             )
@@ -273,7 +273,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
         problem = f"holds an export of another bucket ({str(owner_id)[:16]})"
         if version != FORMAT:
             problem = "was written by a newer version of garage-lite"
-    raise CommandFailed(f"{path} {problem}. Choose a new or empty directory.")
+    raise ExportFailed(f"{path} {problem}. Choose a new or empty directory.")
 
 
 def write_all(file: BinaryIO, data: bytes | bytearray | memoryview) -> None:

@@ -1,0 +1,1 @@
+"""Tests for garage_lite.services.export."""
