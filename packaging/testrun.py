@@ -8,6 +8,7 @@ This module imports only the standard library, because it runs before anything i
 from __future__ import annotations
 
 import contextlib
+import csv
 import hashlib
 import os
 import shutil
@@ -108,11 +109,16 @@ REQUIREMENTS: Final = {
 BACKGROUND_TIMEOUT_SECONDS: Final = 3600
 """Per test. A test at the lowest priority may get almost no processor time for many minutes."""
 
+TIMES: Final = ROOT / "build" / "test-times"
+"""Holds the time of every test in the last complete runs, with one file for each pytest run."""
+
+_stage_lines: list[str] = []
+
 
 def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
     """Run these parts of the long tier, or the standard tier if there are none.
 
-    Returns the exit status. If everything passes, the output ends with pytest's closing line.
+    Returns the exit status. If both tiers pass, their output ends with pytest's closing line.
     """
     # With this set, each of the hundreds of processes that the tests start would compile the
     # whole package again.
@@ -125,7 +131,7 @@ def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
         _install(long_parts or named_tiers(pytest_arguments) or [tiers.STANDARD])
     if long_parts:
         return _run_long_tier(long_parts, pytest_arguments)
-    return _start(_pytest(*pytest_arguments)).wait()
+    return _start(_pytest(*pytest_arguments or [_times_option(tiers.STANDARD)])).wait()
 
 
 def parse_long_parts(names: str) -> list[str]:
@@ -139,15 +145,14 @@ def named_tiers(pytest_arguments: Iterable[str]) -> set[str]:
     """The tiers and parts of the tests that these arguments name by path or with --tier=."""
     named: set[str] = set()
     for argument in pytest_arguments:
-        file, separator, test = argument.partition("::")
-        path = Path(os.path.normpath(ROOT / file))
+        path = Path(os.path.normpath(ROOT / argument.partition("::")[0]))
         if argument.startswith("--tier="):
             with contextlib.suppress(ValueError):  # pytest will report it
                 named.update(tiers.expand(argument.removeprefix("--tier=")))
         elif path == ROOT:
             named.update(tiers.RULES)
         elif path.is_relative_to(ROOT / "tests"):
-            named |= tiers.tiers_under(f"{path.relative_to(ROOT)}{separator}{test}")
+            named |= tiers.tiers_under(str(path.relative_to(ROOT)))
     return named
 
 
@@ -161,7 +166,8 @@ def _stage(name: str) -> Iterator[None]:
         after = os.times()
         cpu = after.children_user + after.children_system
         cpu -= before.children_user + before.children_system
-        environment.say(f"--- {name}: {time.monotonic() - started:.1f} s ({cpu:.1f} s of CPU)")
+        _stage_lines.append(f"--- {name}: {time.monotonic() - started:.1f} s ({cpu:.1f} s of CPU)")
+        environment.say(_stage_lines[-1])
 
 
 def _check_source() -> None:
@@ -215,19 +221,28 @@ def long_tier_commands(
     cpu_bound = [part for part in parts if part in tiers.CPU_BOUND_PARTS]
     others = [part for part in parts if part not in cpu_bound]
     if pytest_arguments or not cpu_bound or not others:
-        return _pytest(f"--tier={','.join(parts)}", *pytest_arguments), None
+        tier = f"--tier={','.join(parts)}"
+        return _pytest(tier, _times_option("foreground"), *pytest_arguments), None
     # Workers take whole files, in order, so each module's browser or cluster starts only once.
     foreground = _pytest(f"--tier={','.join(others)}", "--dist=loadfile", "--no-loadscope-reorder")
     background = _pytest(
         f"--tier={','.join(cpu_bound)}", f"--force-timeout={BACKGROUND_TIMEOUT_SECONDS}"
     )
-    return foreground, ["nice", "-n", "19", *background]
+    return (
+        [*foreground, _times_option("foreground")],
+        ["nice", "-n", "19", *background, _times_option("background")],
+    )
 
 
 def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
-    """Run all of these parts, even if one fails."""
+    """Run all of these parts, even if one fails.
+
+    The times and the failures come last, because a CI service may keep only the end of the output.
+    """
     foreground, background = long_tier_commands(parts, pytest_arguments)
-    failed = []
+    (TIMES / "foreground.tsv").unlink(missing_ok=True)
+    (TIMES / "background.tsv").unlink(missing_ok=True)
+    failed, closing_line = [], ""
     with tempfile.TemporaryFile() as log, contextlib.ExitStack() as cleanup:
         if background:
             environment.say("CPU-bound parts run in the background; their output comes last")
@@ -238,19 +253,55 @@ def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int
                 _check_packages()
             except SystemExit as failure:
                 environment.say(str(failure))
-                failed.append("the binary or the Debian package")
-        if status := _start(foreground).wait():
+                failed.append(f"the binary or the Debian package ({failure})")
+        with _stage("tests in the foreground"):
+            status = _start(foreground).wait()
+        if status:
             failed.append(f"pytest (status {status})")
         if background:
             with _stage("waiting for the background tests"):
                 status = process.wait()
             log.seek(0)
-            print(log.read().decode(errors="replace"), end="", flush=True)
+            output, _, closing_line = log.read().decode(errors="replace").rstrip().rpartition("\n")
+            print(output, flush=True)
             if status:
                 failed.append(f"pytest in the background (status {status})")
+    results = _read_times("foreground") + _read_times("background")
+    earlier = _read_times(tiers.STANDARD) if tuple(parts) == tiers.LONG_PARTS else []
+    environment.say("\n".join([*_stage_lines, *times_table(earlier + results)]))
+    print(closing_line, flush=True)
+    for result in results:
+        if result.failure:
+            environment.say(f"FAILED {result.test} - {result.failure}")
     if failed:
         environment.say(f"FAILED: {', '.join(failed)}")
     return 1 if failed else 0
+
+
+def _read_times(name: str) -> list[tiers.Result]:
+    path = TIMES / f"{name}.tsv"
+    if not path.exists():
+        return []
+    with path.open(newline="") as file:
+        _header, *rows = csv.reader(file, "excel-tab")
+    return [
+        tiers.Result(part, float(seconds), float(cpu), int(peak), test, failure)
+        for part, seconds, cpu, peak, test, failure in rows
+    ]
+
+
+def times_table(results: Iterable[tiers.Result]) -> list[str]:
+    """For each part, the sums of its tests' times and the peak memory of one pytest worker."""
+    by_part: dict[str, list[tiers.Result]] = {}
+    for result in results:
+        by_part.setdefault(result.part, []).append(result)
+    lines = [f"{'part':<14}{'tests':>6}{'wall s':>8}{'CPU s':>8}{'peak MiB':>10}"]
+    for part, tests in by_part.items():
+        seconds = sum(test.seconds for test in tests)
+        cpu_seconds = sum(test.cpu_seconds for test in tests)
+        peak_mib = max(test.peak_mib for test in tests)
+        lines.append(f"{part:<14}{len(tests):>6}{seconds:>8.0f}{cpu_seconds:>8.0f}{peak_mib:>10}")
+    return [*lines, f"The time of every test is in {TIMES}"]
 
 
 def _check_packages() -> None:
@@ -279,6 +330,10 @@ def _pytest(*arguments: str) -> list[str]:
     """A pytest command. Later arguments override the defaults."""
     defaults = ("-n", "auto", "--dist=worksteal", "--durations=15")
     return [str(VENV / "bin" / "pytest"), *defaults, *arguments]
+
+
+def _times_option(name: str) -> str:
+    return f"--times={TIMES / name}.tsv"
 
 
 def _start(command: Sequence[str], log: IO[bytes] | None = None) -> subprocess.Popen[bytes]:

@@ -9,13 +9,15 @@ reproduced. HYPOTHESIS_PROFILE=deep draws many more, and different ones each tim
 
 from __future__ import annotations
 
+import functools
 import gc
 import os
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import tiers
+from tests import tiers, timing
 
 settings.register_profile(
     "ci",
@@ -38,7 +40,7 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 # No test may reach a real certificate authority. The tests that start pebble name lego themselves.
 os.environ["GARAGE_LITE_LEGO"] = "/nonexistent/lego"
 
-_ALL_TEST_IDS = pytest.StashKey[list[str]]()
+_tiers_in_file = functools.cache(tiers.tiers_under)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -53,6 +55,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="SECONDS",
         help="like --timeout, but also for tests that set their own",
     )
+    parser.addoption(
+        "--times", type=Path, metavar="FILE", help="write the time of every test to this file"
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "tier(name): overrides the tier or part of the test's file")
+    if path := config.getoption("times"):
+        config.pluginmanager.register(timing.Meter(_tier_of))
+        if not hasattr(config, "workerinput"):
+            config.pluginmanager.register(timing.Recorder(path))
 
 
 def _selected_tiers(config: pytest.Config) -> list[str]:
@@ -63,6 +76,28 @@ def _selected_tiers(config: pytest.Config) -> list[str]:
         raise pytest.UsageError(str(error)) from None
 
 
+def _tier_of(item: pytest.Item) -> str:
+    file = item.nodeid.partition("::")[0]
+    marked = {marker.args[0] for marker in item.iter_markers("tier")}
+    if not marked:
+        return tiers.tier_of(file)
+    # The run of the marker's tier would not import a file in which it cannot see the marker.
+    if len(marked) > 1 or not marked <= _tiers_in_file(file):
+        raise pytest.UsageError(
+            f'{item.nodeid}: write one pytest.mark.tier("NAME") in its file, '
+            f"with one of {', '.join(tiers.RULES)}"
+        )
+    return marked.pop()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Skip the import of files that have no test in the selected tiers."""
+    if not collection_path.match("test_*.py"):
+        return None
+    file = collection_path.relative_to(tiers.ROOT).as_posix()
+    return _tiers_in_file(file).isdisjoint(_selected_tiers(config)) or None
+
+
 def pytest_report_header(config: pytest.Config) -> str:
     return f"tiers: {', '.join(_selected_tiers(config))}"
 
@@ -70,11 +105,10 @@ def pytest_report_header(config: pytest.Config) -> str:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
     """Keep the tests of the selected tiers, in the order of the parts."""
-    config.stash[_ALL_TEST_IDS] = [item.nodeid for item in items]
     selected = _selected_tiers(config)
     by_tier: dict[str, list[pytest.Item]] = {name: [] for name in tiers.RULES}
     for item in items:
-        by_tier[tiers.tier_of(item.nodeid)].append(item)
+        by_tier[_tier_of(item)].append(item)
     if config.getoption("tier") or selected == [tiers.STANDARD]:
         items[:] = [item for name in selected for item in by_tier.pop(name)]
         config.hook.pytest_deselected(items=[item for rest in by_tier.values() for item in rest])
@@ -88,9 +122,3 @@ def pytest_collection_finish() -> None:
     """Keep the garbage collector from scanning thousands of collected tests again and again."""
     gc.collect()
     gc.freeze()
-
-
-@pytest.fixture(scope="session")
-def collected_test_ids(pytestconfig: pytest.Config) -> list[str]:
-    """The id of every test that this run collected, including those that it deselected."""
-    return pytestconfig.stash[_ALL_TEST_IDS]

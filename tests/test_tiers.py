@@ -14,26 +14,23 @@ import testrun
 from tests import tiers
 
 ROOT = Path(__file__).parent.parent
+PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
 
 
 def pytest_output(directory, *arguments):
-    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *arguments]
-    return subprocess.check_output(command, cwd=directory, text=True)
+    command = [*PYTEST, *arguments]
+    return subprocess.check_output(command, cwd=directory, text=True, stderr=subprocess.STDOUT)
 
 
-@pytest.fixture(scope="module")
-def all_test_ids(pytestconfig, collected_test_ids):
-    """The ids of the whole suite. Collecting them is slow, so use this run's if it has them all."""
-    partial = any(pytestconfig.getoption(name, None) for name in ("lf", "ignore", "ignore_glob"))
-    if pytestconfig.args_source is pytestconfig.ArgsSource.TESTPATHS and not partial:
-        return collected_test_ids
-    lines = pytest_output(ROOT, "--collect-only", "-q", "--tier=all").splitlines()
-    return [line for line in lines if "::" in line]
+@pytest.fixture(autouse=True)
+def own_times(tmp_path, monkeypatch):
+    """Keep these tests from replacing the times of the run that they are part of."""
+    monkeypatch.setattr(testrun, "TIMES", tmp_path / "times")
 
 
-def test_every_rule_decides_the_tier_of_some_test(all_test_ids):
-    used = {tiers.deciding_rule(test_id) for test_id in all_test_ids}
-    assert not set(tiers.TIER_OF_RULE) - used, "renamed or removed: update tests/tiers.py"
+def test_every_rule_names_a_folder_or_a_file():
+    absent = [rule for rule in tiers.TIER_OF_RULE if not (ROOT / rule).exists()]
+    assert not absent, "renamed or removed: update tests/tiers.py"
 
 
 def test_no_rule_is_listed_twice():
@@ -42,17 +39,17 @@ def test_no_rule_is_listed_twice():
 
 
 @pytest.mark.parametrize(
-    ("test_id", "tier"),
+    ("path", "tier"),
     [
-        ("tests/test_new.py::test_a", "standard"),
-        ("tests/cluster/test_new.py::test_a[b/c::d]", "cluster"),
-        ("tests/cluster_new/test_new.py::test_a", "standard"),
-        ("tests/e2e/test_wizard.py::test_a", "standard"),
-        ("tests/e2e/test_wizard_ways.py::test_a", "browser"),
+        ("tests/test_new.py", "standard"),
+        ("tests/cluster/test_new.py", "cluster"),
+        ("tests/cluster_new/test_new.py", "standard"),
+        ("tests/e2e/test_wizard.py", "standard"),
+        ("tests/e2e/test_wizard_ways.py", "browser"),
     ],
 )
-def test_the_most_specific_rule_decides(test_id, tier):
-    assert tiers.tier_of(test_id) == tier
+def test_the_most_specific_rule_decides(path, tier):
+    assert tiers.tier_of(path) == tier
 
 
 def test_every_tier_and_part_has_its_requirements():
@@ -63,6 +60,7 @@ def test_named_tests_get_the_requirements_of_their_parts():
     assert testrun.named_tiers(["-x", "-k", "wizard"]) == set()
     assert testrun.named_tiers(["./tests/e2e/"]) == {"standard", "browser"}
     assert testrun.named_tiers([f"{ROOT}/tests/cluster/test_new.py::test_a"]) == {"cluster"}
+    assert testrun.named_tiers(["tests/cli/test_completions.py"]) == {"standard", "applications"}
     assert testrun.named_tiers(["--tier=long"]) == set(tiers.LONG_PARTS)
 
 
@@ -71,13 +69,11 @@ def small_suite(tmp_path):
     """A suite with the real conftest.py and one test in each tier and part."""
     (tmp_path / "tests").mkdir()
     (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
-    for name in ("__init__.py", "conftest.py", "tiers.py"):
+    for name in ("__init__.py", "conftest.py", "tiers.py", "timing.py"):
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
-    rules = {f"tests/test_all.py::test_in[{part}]": part for part in tiers.LONG_PARTS}
-    with (tmp_path / "tests" / "tiers.py").open("a") as file:
-        file.write(f"TIER_OF_RULE = {rules}\n")
+    cases = (f'pytest.param("{name}", marks=pytest.mark.tier("{name}"))' for name in tiers.RULES)
     (tmp_path / "tests" / "test_all.py").write_text(
-        f"import pytest\n@pytest.mark.parametrize('tier', {list(tiers.RULES)})\n"
+        f"import pytest\n@pytest.mark.parametrize('tier', [{', '.join(cases)}])\n"
         "def test_in(tier): pass\n"
     )
     return tmp_path
@@ -95,6 +91,32 @@ def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
     for command in testrun.long_tier_commands(parts, arguments):
         ran += tiers_that_ran(small_suite, *command[command.index("auto") + 1 :], "-n1")
     assert sorted(ran) == sorted(tiers.RULES)
+
+
+@pytest.mark.parametrize("name", ['"typo"', '"sl" + "ow"'])
+def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
+    (small_suite / "tests" / "test_lost.py").write_text(
+        f"import pytest\n@pytest.mark.tier({name})\ndef test_lost(): pass\n"
+    )
+    with pytest.raises(subprocess.CalledProcessError) as refusal:
+        pytest_output(small_suite)
+    assert "test_lost: write one pytest.mark.tier" in refusal.value.output
+
+
+def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatch, capfd):
+    (small_suite / "tests" / "cluster").mkdir()
+    (small_suite / "tests" / "cluster" / "test_fails.py").write_text(
+        "def test_fails():\n    raise OSError('the\\ncause')\n"
+    )
+    monkeypatch.setattr(testrun, "ROOT", small_suite)
+    monkeypatch.setattr(testrun, "_pytest", lambda *more: [*PYTEST, "-n1", *more])
+    assert testrun._run_long_tier(["simulator", "cluster"], []) == 1
+    _, cluster, simulator, _, failure, verdict = capfd.readouterr().err.splitlines()[-6:]
+    assert cluster.split()[:2] == ["cluster", "2"]
+    assert simulator.split()[:2] == ["simulator", "1"] and int(simulator.split()[-1]) > 10
+    file = "tests/cluster/test_fails.py"
+    assert failure == f"FAILED {file}::test_fails - {file}:2: OSError: the cause"
+    assert verdict == "FAILED: pytest (status 1)"
 
 
 def test_a_named_file_runs_completely(small_suite):

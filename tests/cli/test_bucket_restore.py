@@ -77,6 +77,7 @@ def process(tmp_path):
         node.kill()
 
 
+@pytest.mark.tier("slow")
 def test_a_real_node_goes_back_in_time(process, capsys):
     def run(*words):
         return main(["-c", str(process.config), *words]), "".join(capsys.readouterr())

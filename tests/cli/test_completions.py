@@ -97,7 +97,10 @@ PROBES = {
 }
 
 
-@pytest.mark.parametrize("shell", sorted(PROBES))
+@pytest.mark.parametrize(
+    "shell",
+    ["bash", *(pytest.param(s, marks=pytest.mark.tier("applications")) for s in ("fish", "zsh"))],
+)
 def test_shells(cli: Cli, shell: str, tmp_path: Path) -> None:
     """Completion works when the script is sourced as the manual says and the program is on PATH."""
     if shutil.which(shell) is None:

@@ -64,6 +64,7 @@ def test_a_secret_file_takes_precedence(tmp_path):
     assert root_credentials({}) is None
 
 
+@pytest.mark.tier("slow")
 def test_the_root_key_across_restarts(tmp_path):
     node = VolumeProcess(tmp_path)
     first, second = Key("admin", "password"), Key("second", "another password")
@@ -101,6 +102,7 @@ def test_the_root_key_across_restarts(tmp_path):
     assert second.secret_key not in node.log.read_text()
 
 
+@pytest.mark.tier("slow")
 def test_a_node_that_lost_its_metadata_begins_no_new_cluster(tmp_path):
     """It may have peers, so it must not acknowledge writes as an empty single node."""
     node = VolumeProcess(tmp_path)

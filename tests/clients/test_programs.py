@@ -45,6 +45,7 @@ def test_aws_copies_syncs_moves_and_removes(
     assert keys_of(s3, bucket) == []
 
 
+@pytest.mark.tier("standard")
 def test_aws_s3api(run: Run, bucket: str, tmp_path: Path) -> None:
     need("aws")
     source = tmp_path / "source"
@@ -83,6 +84,7 @@ def rclone(run: Run, site: Site) -> Run:
     return lambda *words: run("rclone", "--retries", "1", "-q", *words, **settings)
 
 
+@pytest.mark.tier("standard")
 def test_rclone_syncs_and_checks(
     rclone: Run, s3: Any, bucket: str, tree: Path, tmp_path: Path
 ) -> None:

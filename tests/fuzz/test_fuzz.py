@@ -26,6 +26,7 @@ def test_seeds_are_accepted_and_earlier_findings_are_fixed(name):
         target.check(data)
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.skipif(not HAS_WHEEL, reason="atheris has no wheel for this platform")
 def test_a_seeded_search_finds_nothing(tmp_path):
     command = [sys.executable, "-m", "tests.fuzz.run", f"--runs={RUNS}", "--seed=1"]

@@ -127,6 +127,7 @@ def test_the_screen_names_no_address_of_another_box() -> None:
     assert shown.startswith("Garage Lite: http://") and socket.gethostname() not in shown
 
 
+@pytest.mark.tier("packages")
 @pytest.mark.parametrize("label", ["gpt", "dos"])
 def test_partitions_follow_each_other(label: str, tmp_path: Path) -> None:
     """As sfdisk understands the table, with the content at its place."""

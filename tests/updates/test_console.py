@@ -50,6 +50,7 @@ def awaited(client: Client, version: str) -> Any:
         time.sleep(0.2)
 
 
+@pytest.mark.tier("slow")
 def test_it_takes_a_signed_file_and_the_password(box: Box, tmp_path: Path) -> None:
     client = Client(box)
     assert client.ask("GET", "/api/update") == {

@@ -129,6 +129,7 @@ async def go_back(sim: SimNode, saved: dict[str, bytes]) -> None:
     await start(sim)
 
 
+@pytest.mark.tier("standard")
 @pytest.mark.parametrize("copy", [snapshot, stopped_copy])
 @pytest.mark.parametrize("marks", ["all", "on the data disk", "none"])
 def test_older_metadata_is_a_loss(
@@ -307,6 +308,7 @@ def test_a_full_node_frees_nothing_before_acceptance() -> None:
     simulate(test)
 
 
+@pytest.mark.tier("standard")
 @pytest.mark.parametrize("size", [BLOCK, 3 * PAGE_BYTES])
 def test_holes_are_missing_blocks(size: int) -> None:
     async def test(cluster: Cluster) -> None:
@@ -403,6 +405,7 @@ async def lose_a_record(sim: SimNode, writer: SimNode) -> None:
     damage_log(sim, content(1, 100))
 
 
+@pytest.mark.tier("standard")
 def test_a_damaged_log_is_a_loss_on_a_single_node(caplog: pytest.LogCaptureFixture) -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes

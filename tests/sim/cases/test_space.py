@@ -344,7 +344,7 @@ def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -
     simulate(test, nodes)
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.tier("simulator"))])
 def test_deleted_inline_objects_make_room(nodes: int) -> None:
     async def test(cluster: Cluster) -> None:
         first = cluster.nodes[0]

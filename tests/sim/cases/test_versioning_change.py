@@ -129,6 +129,7 @@ def test_what_was_there_when_versioning_was_enabled_stays(verb: Verb, nodes: int
     play(act, nodes)
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("verb", [put_small, put_big, complete, delete])
 def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
@@ -194,6 +195,7 @@ class Busy:
             self.kept[version.version_id] = content
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("seed", range(8))
 def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -> None:
     async def act(scene: Scene) -> None:

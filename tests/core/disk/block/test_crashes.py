@@ -31,7 +31,9 @@ async def _every_state(seed: int) -> int:
     return states
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("power-cuts")) for n in SEEDS[1:])]
+)
 def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(seed: int) -> None:
     assert run(_every_state(seed), seed) >= STATES_MIN
 

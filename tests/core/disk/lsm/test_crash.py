@@ -141,6 +141,8 @@ def crash_states(seed: int, count: int, variants: int) -> int:
     return run(check_all(), seed)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("power-cuts")) for n in range(1, 6))]
+)
 def test_every_crash_keeps_what_was_acknowledged(seed: int) -> None:
     assert crash_states(seed, 120, 4) >= STATES_MIN // 6

@@ -25,7 +25,14 @@ CHANGES = ("write", "sync", "sync_directory", "truncate", "punch_hole", "remove"
 each_workload = pytest.mark.parametrize("workload", WORKLOADS, ids=lambda one: one.__name__)
 
 
-@each_workload
+@pytest.mark.parametrize(
+    "workload",
+    [
+        pytest.param(one, marks=pytest.mark.tier("standard") if one.__name__ == "deletes" else ())
+        for one in WORKLOADS
+    ],
+    ids=lambda one: one.__name__,
+)
 def test_a_power_cut_at_any_point_loses_nothing_acknowledged(workload):
     assert run(check_power_cuts(workload)) > 50
 

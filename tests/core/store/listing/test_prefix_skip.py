@@ -148,6 +148,7 @@ async def test_a_replaced_version_stays_hidden_when_its_replacement_is_supersede
     assert page.entries == []
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(900)
 @settings(max_examples=200)
 @given(ASKED, st.integers(1, 16), st.integers(1, 6), st.randoms())

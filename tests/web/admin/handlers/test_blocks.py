@@ -90,6 +90,7 @@ async def test_a_block_of_a_locked_version_is_not_purged(lone: Lone) -> None:
     assert (await lone.here("GetBlockInfo", {"blockHash": BLOCK}))["refcount"] == 3
 
 
+@pytest.mark.tier("slow")
 def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
     lost, shared = noise(2, 1 << 20), noise(3, 50_000)
 

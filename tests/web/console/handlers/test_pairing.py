@@ -107,6 +107,7 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     assert status == 503 and "has already been set up" in told["message"]
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(600)
 def test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined(
     node: ConsoleNode, tmp_path: Path
@@ -141,6 +142,7 @@ def until(condition, box):
         time.sleep(0.05)
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(600)
 def test_boxes_join_together_while_a_voter_answers_late(node, box, tmp_path):
     """Both first fail to reach a majority, and then compete for the same layout version."""
