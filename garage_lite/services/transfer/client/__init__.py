@@ -3,7 +3,6 @@
 s3          the operations: listings, objects, multipart uploads and bucket settings
 connection  sends signed requests, finds the region, and retries
 endpoint    a server's address and credentials, and the URL of a request
-signing     Signature Version 4
 bodies      streamed request and response bodies
 documents   parses the XML of responses
 errors      the errors, by cause

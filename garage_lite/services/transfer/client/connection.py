@@ -31,12 +31,8 @@ from garage_lite.services.transfer.client.bodies import Upload, read_chunks
 from garage_lite.services.transfer.client.documents import error_fields, http_time_ms
 from garage_lite.services.transfer.client.endpoint import REGION, Endpoint
 from garage_lite.services.transfer.client.errors import RemoteError, quoted
-from garage_lite.services.transfer.client.signing import (
-    UNSIGNED_PAYLOAD,
-    has_blank_runs,
-    query_string,
-    signed_headers,
-)
+from garage_lite.web.s3.auth.signer import Signer, has_blank_runs, query_string
+from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 
 CONNECTIONS_MAX: Final = 32
 CONNECT_SECONDS: Final = 20.0
@@ -235,13 +231,11 @@ class Connection:
         else:
             data = Upload(request.body, request.length, self._host, self._stall_s)
             payload_hash = UNSIGNED_PAYLOAD
-        headers = signed_headers(
-            self._endpoint,
-            route.region,
+        key = self._endpoint.access_key_id, self._endpoint.secret_access_key
+        headers = Signer(*key, route.region, self._clock.now_us() // 1_000_000).headers(
             (request.method, path, query),
             {**request.headers, "host": host},
             payload_hash,
-            self._clock.now_us() // 1_000_000,
             collapse_blanks=self._collapse_blanks,
         )
         url = URL(

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import Final
-from urllib.parse import quote, quote_from_bytes, urlencode
+from urllib.parse import quote_from_bytes
 
 from aiohttp import web
 
@@ -20,41 +19,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.s3.auth.sigv4 import (
-    ALGORITHM,
-    UNSIGNED_PAYLOAD,
-    SigningKeys,
-    canonical_query,
-    canonical_request,
-    sign,
-)
-
-
-def presigned(
-    endpoint: str, path: str, key: AccessKey, region: str, now_s: int, seconds: int
-) -> str:
-    """Return a presigned GET URL that is valid for `seconds`. `path` must already be
-    percent-encoded."""
-    timestamp = datetime.fromtimestamp(now_s, UTC).strftime("%Y%m%dT%H%M%SZ")
-    date = timestamp[:8]
-    scope = f"{date}/{region}/s3/aws4_request"
-    query = urlencode(
-        {
-            "X-Amz-Algorithm": ALGORITHM,
-            "X-Amz-Credential": f"{key.id}/{scope}",
-            "X-Amz-Date": timestamp,
-            "X-Amz-Expires": str(seconds),
-            "X-Amz-SignedHeaders": "host",
-            "response-content-disposition": "attachment",
-        },
-        quote_via=quote,
-    )
-    headers = {"host": endpoint.partition("://")[2]}
-    canonical = canonical_request(
-        "GET", path, canonical_query(query), headers, "host", UNSIGNED_PAYLOAD
-    )
-    signature = sign(SigningKeys().get(key.secret, date, region), timestamp, scope, canonical)
-    return f"{endpoint}{path}?{query}&X-Amz-Signature={signature}"
+from garage_lite.web.s3.auth.signer import Signer
 
 
 def stored_facts(version: ObjectVersion) -> Facts:
@@ -63,7 +28,7 @@ def stored_facts(version: ObjectVersion) -> Facts:
     return lambda name: tags.get(name, ()) if name.startswith(EXISTING_TAG) else None
 
 
-def signer(
+def signing_key(
     ctx: RequestContext, bucket: Bucket, name: bytes, version: ObjectVersion
 ) -> AccessKey | None:
     """Choose the access key that signs a link, or return None if no key can read the object.
@@ -93,7 +58,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     if type(seconds) is not int or not 0 < seconds <= PRESIGN_SECONDS_MAX:
         raise bad_request(f"`seconds` must be at most {PRESIGN_SECONDS_MAX}")
     version = await ctx.node.s3.objects.head(bucket.id, key)
-    access_key = signer(ctx, bucket, key, version)
+    access_key = signing_key(ctx, bucket, key, version)
     if access_key is None:
         ctx.is_audited = False
         return as_json(None)
@@ -106,7 +71,9 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"
     now_s = ctx.node.s3.clock.now_us() // 1_000_000
     region = ctx.node.s3.settings.region
-    url = presigned(s3_endpoint(ctx), path, access_key, region, now_s, seconds)
+    query = {"response-content-disposition": "attachment"}
+    signer = Signer(access_key.id, access_key.secret, region, now_s)
+    url = signer.url(s3_endpoint(ctx), path, query, seconds)
     return as_json({"url": url, "until": (now_s + seconds) * 1000, "key": access_key.name.value})
 
 

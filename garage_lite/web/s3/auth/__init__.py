@@ -4,6 +4,7 @@ sigv4           Signature Version 4, in a header or a presigned URL
 alternatives    what a client may have signed before a proxy changed its request
 mismatch        the error for a wrong signature, with a likely cause
 sigv2           Signature Version 2, in a header or a presigned URL
+signer          signs outgoing requests and presigned URLs
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
 lock_headers    the Object Lock headers of requests
