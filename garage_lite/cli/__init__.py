@@ -3,15 +3,7 @@
 `main` parses the arguments and imports only the function that implements the command. User errors
 and node errors become one `Error: ...` line on stderr and exit code 1.
 
-    grammar        the table of all commands, arguments and options
-    access_grammar       its entries for access control
-    encryption_grammar   its entries for default encryption
-    protection_grammar   its entries for Object Lock and the presets
-    domain_grammar         its entries for the domain and HTTPS
-    notification_grammar   its entries for event notifications
-    import_grammar       its entries for importing buckets
-    mirror_grammar         its entries for mirrors
-    versions_grammar     its entries for versioning and emptying a bucket
+    grammar/       the table of all commands, arguments and options
     completions    shell completion
     shell/         argument parsing, help, dispatch and terminal output
     remote/        commands that call a running node's Admin API

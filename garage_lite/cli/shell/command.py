@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Final
+from types import MappingProxyType
+from typing import Final, NamedTuple
 
 PROGRAM: Final = "garage-lite"
 
 
-@dataclass(frozen=True)
-class Option:
+class Option(NamedTuple):
     names: tuple[str, ...]
     about: str
     value: str | None = None
@@ -26,13 +25,12 @@ class Option:
         return (long or list(self.names))[0].lstrip("-").replace("-", "_")
 
 
-@dataclass(frozen=True)
-class Positional:
+class Positional(NamedTuple):
     name: str
     about: str
     required: bool = True
     many: bool = False
-    choices: Mapping[str, str] = field(default_factory=dict)
+    choices: Mapping[str, str] = MappingProxyType({})
     """The allowed values with their descriptions. If it is empty, any value is allowed."""
     kind: str | None = None
     """The kind of name, for shell completion: bucket, key, node, token, file, ..."""
@@ -42,14 +40,13 @@ class Positional:
         return self.name.lower().replace("-", "_")
 
 
-@dataclass(frozen=True)
-class Command:
+class Command(NamedTuple):
     path: tuple[str, ...]
     about: str
-    positionals: tuple[Positional, ...] = ()
-    options: tuple[Option, ...] = ()
-    hidden: bool = False
-    run: str = field(kw_only=True)
+    positionals: tuple[Positional, ...]
+    options: tuple[Option, ...]
+    hidden: bool
+    run: str
     """The implementing function, as `module:function` relative to the `cli` package."""
 
 
@@ -82,5 +79,5 @@ def command(
         tuple(a for a in arguments if isinstance(a, Positional)),
         tuple(a for a in arguments if isinstance(a, Option)),
         hidden,
-        run=run,
+        run,
     )

@@ -1,15 +1,13 @@
-"""The `notification` commands. See grammar.py."""
-
-from __future__ import annotations
+"""The `notification` commands."""
 
 from typing import Final
 
+from garage_lite.cli.grammar.arguments import BUCKET
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
-_BUCKET: Final = Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket")
 _TARGET: Final = Positional("TARGET", "Name of the target")
 
-NOTIFICATIONS: Final = (
+COMMANDS: Final = (
     command(
         "notification targets",
         "List the webhooks that can receive events",
@@ -41,13 +39,13 @@ NOTIFICATIONS: Final = (
     command(
         "notification rules",
         "List the notification rules of a bucket",
-        _BUCKET,
+        BUCKET,
         run="remote.notifications:list_rules",
     ),
     command(
         "notification add-rule",
         "Send a bucket's events to a webhook",
-        _BUCKET,
+        BUCKET,
         _TARGET,
         Option(
             ("--event",),
@@ -63,7 +61,7 @@ NOTIFICATIONS: Final = (
     command(
         "notification remove-rule",
         "Remove a notification rule from a bucket",
-        _BUCKET,
+        BUCKET,
         Positional("ID", "Id of the rule"),
         run="remote.notifications:remove_rule",
     ),

@@ -1,6 +1,4 @@
-"""The commands that list and accept losses. `grammar.py` adds them to its table."""
-
-from __future__ import annotations
+"""The `loss` commands."""
 
 from typing import Final
 
@@ -8,7 +6,7 @@ from garage_lite.cli.shell.command import Option, command, flag, value_option
 
 _NODE: Final = value_option("--node", "NODE", "Only this node: id or unique prefix", kind="node")
 
-LOSSES: Final = (
+COMMANDS: Final = (
     command(
         "loss list",
         "List unaccepted losses and the affected objects",

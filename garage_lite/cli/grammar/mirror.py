@@ -1,12 +1,9 @@
-"""The `mirror` commands. See grammar.py."""
-
-from __future__ import annotations
+"""The `mirror` commands."""
 
 from typing import Final
 
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
-_NAME: Final = Positional("NAME", "Name of the mirror")
 _OPTIONS: Final = (
     value_option("--every", "DURATION", "Time between runs, such as 15min or 1d [1h]"),
     flag("--delete", "Delete remote objects that are not in the bucket"),
@@ -20,8 +17,9 @@ _OPTIONS: Final = (
     value_option("--addressing", "STYLE", "auto, path or virtual [auto]"),
     value_option("--ca-cert", "FILE", "PEM certificate of the server's private CA", kind="file"),
 )
+_NAME: Final = Positional("NAME", "Name of the mirror")
 
-MIRRORS: Final = (
+COMMANDS: Final = (
     command(
         "mirror add",
         "Copy a bucket to another S3 server on a schedule",

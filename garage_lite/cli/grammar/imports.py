@@ -1,12 +1,10 @@
-"""The `import` commands. See grammar.py."""
-
-from __future__ import annotations
+"""`import` and `import-status`."""
 
 from typing import Final
 
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
-IMPORTS: Final = (
+COMMANDS: Final = (
     command(
         "import",
         "Copy buckets from another S3 server",

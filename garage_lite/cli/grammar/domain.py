@@ -1,6 +1,4 @@
-"""The `domain` commands. See grammar.py."""
-
-from __future__ import annotations
+"""The `domain` commands."""
 
 from typing import Final
 
@@ -8,7 +6,7 @@ from garage_lite.cli.shell.command import Positional, command, flag, value_optio
 
 _NO_WAIT: Final = flag("--no-wait", "Do not wait for the certificates")
 
-DOMAIN: Final = (
+COMMANDS: Final = (
     command(
         "domain status",
         "Show this node's domain and its certificates",

@@ -1,0 +1,28 @@
+"""The `cluster-key` commands."""
+
+from typing import Final
+
+from garage_lite.cli.grammar.arguments import YES
+from garage_lite.cli.shell.command import Positional, command
+
+COMMANDS: Final = (
+    command(
+        "cluster-key list",
+        "List the cluster keys used for SSE-S3",
+        run="local.cluster_key:list_keys",
+    ),
+    command("cluster-key rotate", "Use a new key for new objects", run="local.cluster_key:rotate"),
+    command(
+        "cluster-key import",
+        "Restore lost cluster keys on a running node",
+        Positional("FILE", "A recovery kit, a backup folder or a key file", kind="file"),
+        run="local.cluster_key:import_keys",
+    ),
+    command(
+        "cluster-key give-up",
+        "Stop reporting a key that is permanently lost",
+        Positional("ID", "The key's id"),
+        YES,
+        run="local.cluster_key:give_up",
+    ),
+)

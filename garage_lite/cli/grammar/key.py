@@ -1,0 +1,76 @@
+"""The `key` commands."""
+
+from typing import Final
+
+from garage_lite.cli.grammar.arguments import EXPIRES_IN, NEVER_EXPIRES, YES
+from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
+
+_KEY: Final = Positional("KEY", "Access key: id, name or unique prefix", kind="key")
+_CREATE_BUCKET: Final = flag("--create-bucket", "Permission to create buckets through the S3 API")
+
+COMMANDS: Final = (
+    command("key list", "List access keys", run="remote.key:list_keys"),
+    command(
+        "key info",
+        "Show an access key's details",
+        _KEY,
+        flag("--show-secret", "Also show the secret key"),
+        flag("--key-id", "Print only the key id"),
+        flag("--secret-key", "Print only the secret key"),
+        run="remote.key:info",
+    ),
+    command(
+        "key create",
+        "Create an access key",
+        Positional("NAME", "Key name [Unnamed key]", required=False),
+        EXPIRES_IN,
+        run="remote.key:create",
+    ),
+    command(
+        "key rename",
+        "Rename an access key",
+        _KEY,
+        Positional("NEW-NAME", "Alias"),
+        run="remote.key:rename",
+    ),
+    command(
+        "key set",
+        "Change a key's expiry",
+        _KEY,
+        EXPIRES_IN,
+        NEVER_EXPIRES,
+        run="remote.key:set_expiry",
+    ),
+    command("key delete", "Delete an access key", _KEY, YES, run="remote.key:delete"),
+    command("key delete-expired", "Delete expired keys", YES, run="remote.key:delete_expired"),
+    command(
+        "key allow",
+        "Grant a key permission to create buckets",
+        _KEY,
+        _CREATE_BUCKET,
+        run="remote.key:allow",
+    ),
+    command(
+        "key deny",
+        "Revoke a key's permission to create buckets",
+        _KEY,
+        _CREATE_BUCKET,
+        run="remote.key:deny",
+    ),
+    command(
+        "key import",
+        "Import an existing access key",
+        Positional("KEY-ID", "Access key id"),
+        Positional("SECRET-KEY", "Secret key"),
+        Option(("-n",), "Key name [Imported key]", "NAME"),
+        YES,
+        run="remote.key:import_key",
+    ),
+    command(
+        "key export-env",
+        "Print a key as environment variables",
+        _KEY,
+        value_option("--prefix", "TEXT", "Prefix of the variable names [AWS_]"),
+        run="remote.key:export_environment",
+    ),
+)
