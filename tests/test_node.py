@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
@@ -16,18 +15,7 @@ from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.unchecked_cluster import unchecked_cluster
-
-
-def settings(directory: Path, **more: Any) -> dict[str, Any]:
-    return {
-        "metadata_dir": str(directory / "meta"),
-        "data_dir": str(directory / "data"),
-        "replication_factor": 1,
-        "rpc_bind_addr": "127.0.0.1:0",
-        "rpc_secret": "0" * 64,
-        "s3_api": {"s3_region": "garage"},
-        **more,
-    }
+from tests.node_settings import settings
 
 
 async def test_settings_reach_their_part(tmp_path: Path) -> None:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from .conftest import Cli, FakeNode
-from .test_cluster_output import alone
-from .test_output import text
+from tests.cli.conftest import Cli, FakeNode
+from tests.cli.sample_output import alone, text
 
 
 def test_blocks(node: FakeNode, cli: Cli) -> None:

@@ -8,9 +8,8 @@ from unittest import mock
 import pytest
 
 from garage_lite.core.wire.mux import PeerFailed
-
-from .conftest import Cli, FakeNode
-from .test_output import text
+from tests.cli.conftest import Cli, FakeNode
+from tests.cli.sample_output import alone, text
 
 ONE = "915ea2a3ce71ff0953d198852c5e602fe4b013f904ff3ff7709ce9b8c8170343"
 TWO = "b90a0fe8e46f883c" + "00" * 24
@@ -403,10 +402,6 @@ WORKER = {
     "persistentErrors": None,
     "freeform": ["two", "lines"],
 }
-
-
-def alone(node: FakeNode, answer: Any) -> dict[str, Any]:
-    return {"success": {node.id: answer}, "error": {}}
 
 
 def test_workers(node: FakeNode, cli: Cli) -> None:

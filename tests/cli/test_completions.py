@@ -12,9 +12,8 @@ from pathlib import Path
 import pytest
 
 from garage_lite.cli import main
-
-from .conftest import SECRET, Cli, FakeNode
-from .test_output import BUCKET_ID, KEY_ID
+from tests.cli.conftest import SECRET, Cli, FakeNode
+from tests.cli.sample_output import BUCKET_ID, KEY_ID
 
 
 def offered(capsys: pytest.CaptureFixture[str], line: str) -> list[str]:

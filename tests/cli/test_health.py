@@ -12,8 +12,7 @@ from garage_lite.cli.local import doctor
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, seal
 from garage_lite.system import SystemEntropy
-
-from .conftest import Cli, FakeNode
+from tests.cli.conftest import Cli, FakeNode
 
 OFF: dict[str, Any] = {"kind": "node_off", "node": "ab" * 32, "detail": {"name": "attic"}}
 PHRASE = "tibo ramu kosa luni doga fimo"

@@ -16,9 +16,9 @@ from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.system import SystemClock
 from tests.process import PROGRAM, NodeProcess
 from tests.services.transfer import proxy as faults
+from tests.services.transfer.mirror_pair import contents, until
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
-from tests.services.transfer.test_mirror import contents, until
-from tests.web.admin.test_openapi import CHECKER, of
+from tests.web.admin.checked_calls import CHECKER, of
 
 PART = b"p" * 5 * 1024 * 1024
 

@@ -10,8 +10,7 @@ from garage_lite.cli import main
 from garage_lite.core.ids import NodeId
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.pairing.invitation import Invitation, encode
-
-from .conftest import Cli, FakeNode
+from tests.cli.conftest import Cli, FakeNode
 
 PEER = "ab" * 32 + "@192.0.2.7:3901"
 CONFIG = """\

@@ -11,8 +11,7 @@ from garage_lite.cli import main
 from garage_lite.config import Config
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.server import main as server_module
-
-from .conftest import KEY, SECRET, FakeNode
+from tests.cli.conftest import KEY, SECRET, FakeNode
 
 NO_ENVIRONMENT = ("CONFIG_FILE", "RPC_HOST", "RPC_SECRET", "RPC_SECRET_FILE")
 

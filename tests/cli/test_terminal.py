@@ -15,9 +15,8 @@ import pytest
 
 from garage_lite.cli import INTERRUPTED, main
 from garage_lite.cli.shell.terminal import print_error, print_warning
-
-from .conftest import SECRET, Cli, FakeNode
-from .test_output import KEY_ID
+from tests.cli.conftest import SECRET, Cli, FakeNode
+from tests.cli.sample_output import KEY_ID
 
 
 class _Terminal(io.StringIO):

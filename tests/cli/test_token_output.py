@@ -7,9 +7,8 @@ from typing import Any
 import pytest
 
 from garage_lite.cli.remote.admin_token import changed_scope
-
-from .conftest import Cli, FakeNode
-from .test_output import CREATED, text
+from tests.cli.conftest import Cli, FakeNode
+from tests.cli.sample_output import CREATED, text
 
 TOKEN_ID = "78f9ddc4bbb8b24d55cbf4a5"
 SECRET = f"{TOKEN_ID}.{'s' * 43}"

@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 from blake3 import blake3
 
-from tests.cli.test_protection import cli, client, denied, node
+from tests.cli.node_commands import cli, client, denied, node
 from tests.core.blocks_on_disk import noise
 
 __all__ = ["cli", "node"]

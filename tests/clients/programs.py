@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.conftest import need
+
 ROOT = Path(__file__).parent.parent.parent
 APPLICATIONS = ROOT / ".venv-applications" / "bin"
 GENERATORS = ROOT / ".venv-generators" / "bin"
@@ -27,3 +29,12 @@ def _installed(path: Path) -> str:
         reason = f"{path.name} is not installed; README's test command installs it"
         pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
     return str(path)
+
+
+def need_fuse() -> None:
+    """Require s3fs, and skip the test if /dev/fuse is unavailable, as in some sandboxes."""
+    need("s3fs", "fusermount3")
+    try:
+        os.close(os.open("/dev/fuse", os.O_RDWR))
+    except OSError as error:
+        pytest.skip(f"no FUSE on this machine: /dev/fuse: {error.strerror}")

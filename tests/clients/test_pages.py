@@ -18,8 +18,7 @@ import pytest
 
 from tests.clients.conftest import Run, Site, content, files_of, need
 from tests.clients.pages import ours, shown
-from tests.clients.programs import application
-from tests.clients.test_s3fs import need_fuse
+from tests.clients.programs import application, need_fuse
 from tests.process import client_environment, free_ports
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]

@@ -10,20 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conftest import NAMES, Site, content, files_of, need
+from tests.clients.conftest import NAMES, Site, content, files_of
+from tests.clients.programs import need_fuse
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
 MIB = 2**20
-
-
-def need_fuse() -> None:
-    """Require s3fs, and skip the test if /dev/fuse is unavailable, as in some sandboxes."""
-    need("s3fs", "fusermount3")
-    try:
-        os.close(os.open("/dev/fuse", os.O_RDWR))
-    except OSError as error:
-        pytest.skip(f"no FUSE on this machine: /dev/fuse: {error.strerror}")
 
 
 @pytest.fixture

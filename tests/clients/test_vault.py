@@ -2,62 +2,19 @@
 
 from __future__ import annotations
 
-import re
-import shlex
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from botocore.exceptions import ClientError
 
-from tests.clients.conftest import Site, boto_client, content, files_of, need
+from tests.clients.conftest import boto_client, content, files_of, need
 from tests.clients.pages import ACCESS_KEY, shown
-from tests.process import Key, NodeProcess
+from tests.clients.vault import attack, follow, node, site
+
+__all__ = ["node", "site"]
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
-
-
-@pytest.fixture
-def node(tmp_path):
-    (tmp_path / "node").mkdir()
-    node = NodeProcess(tmp_path / "node")
-    node.start()
-    try:
-        node.lay_out()
-        yield node
-        node.stop()
-    finally:
-        node.kill()
-
-
-@pytest.fixture
-def site(node):
-    return Site(node.endpoint, follow(node, shown("../presets", "sh", 0)))
-
-
-def follow(node, script):
-    """Run the manual's commands, and return the key that the last one prints."""
-    for line in script.splitlines():
-        output = node.cli(*shlex.split(line)[1:], timeout=300)
-    return Key(*re.findall(r"^(?:Key ID|Secret key): +(\S+)$", output, re.M))
-
-
-def attack(s3):
-    """Overwrite and delete every object, and try to destroy what is left."""
-    for entry in s3.list_objects_v2(Bucket="backups")["Contents"]:
-        s3.put_object(Bucket="backups", Key=entry["Key"], Body=b"encrypted by ransomware")
-        if not entry["Key"].endswith("config"):
-            s3.delete_object(Bucket="backups", Key=entry["Key"])
-    s3.put_object(Bucket="backups", Key="laptop/index/" + "0" * 64, Body=b"pay")
-    for version in s3.list_object_versions(Bucket="backups")["Versions"]:
-        with pytest.raises(ClientError, match="AccessDenied"):
-            s3.delete_object(
-                Bucket="backups",
-                Key=version["Key"],
-                VersionId=version["VersionId"],
-                BypassGovernanceRetention=True,
-            )
 
 
 def test_restic_survives_the_theft_of_the_vault_key(node, site, run, tree: Path, tmp_path):

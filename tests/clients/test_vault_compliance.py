@@ -10,9 +10,9 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.clients.conftest import Site, boto_client, content, files_of, need
-from tests.clients.test_vault import follow, node, site  # noqa: F401
+from tests.clients.vault import follow, node, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
-from tests.durability.test_owner_control import nodes_on_small_disks
+from tests.durability.small_nodes import nodes_on_small_disks
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(400)]
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.clients.conftest import boto_client, content, files_of, need
 from tests.clients.pages import ACCESS_KEY, shown
-from tests.clients.test_vault import attack, follow, site  # noqa: F401
+from tests.clients.vault import attack, follow, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.power import disk
 from tests.durability.small_disk import free_bytes

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import re
 import shutil
@@ -10,15 +9,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
 
 import pytest
 from botocore.exceptions import ClientError
 
 from tests.clients.conftest import need
+from tests.cluster.admin_api import call
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import (
-    ADMIN_TOKEN,
     ClusterNode,
     ProcessCluster,
     is_settled,
@@ -28,23 +26,6 @@ from tests.stored_blocks import stored_blocks
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
 MOVED_SECONDS_MAX = 90
-
-
-def call(
-    node: ClusterNode, operation: str, body: str = "", query: dict[str, str] | None = None
-) -> Any:
-    """Call an Admin API operation as the console does."""
-    connection = http.client.HTTPConnection(f"{node.machine.host}:{node.admin_port}", timeout=30)
-    headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
-    path = f"/v2/{operation}?{urlencode(query or {})}"
-    try:
-        connection.request("POST", path, body.encode(), headers)
-        reply = connection.getresponse()
-        text = reply.read().decode()
-        assert reply.status == 200, (operation, text)
-        return json.loads(text)
-    finally:
-        connection.close()
 
 
 def trouble(node: ClusterNode, kind: str) -> dict[str, Any] | None:

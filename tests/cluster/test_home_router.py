@@ -12,10 +12,10 @@ import pytest
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.pairing.invitation import decode
 from tests.clients.conftest import need
+from tests.cluster.admin_api import call
 from tests.cluster.home_router import FRIEND, INSIDE, OUTSIDE, homes
 from tests.cluster.machines import Machine, can_make_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster
-from tests.cluster.test_failures import call
 
 
 def is_let_in(machine: Machine, port: int) -> bool:

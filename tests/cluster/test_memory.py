@@ -13,7 +13,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.cluster.load import BUCKET, Values, Worker, ask, client_of
 from tests.cluster.processes import ClusterNode, process_cluster
-from tests.durability.test_full_power_cut import content
+from tests.durability.large_objects import content
 from tests.stored_blocks import pack_bytes
 
 OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 30}

@@ -15,7 +15,7 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.release.answers import parse_xml
 from tests.release.features import REMOTE_KEY, remote_server
 from tests.release.nodes import ROOT, TreeNode, program
-from tests.release.test_stored_data import restore_snapshot
+from tests.release.stored_data import restore_snapshot
 
 
 @pytest.mark.timeout(600)

@@ -18,13 +18,13 @@ from typing import Any
 import pytest
 
 from garage_lite.core.lsm.manifest import decode_manifest
+from tests.durability.crashes import BUCKET, begun, connect, load_until
+from tests.durability.doctor import SMALL, doctor, served
 from tests.durability.load import Owed, Writer
 from tests.durability.small_disk import small_disk
-from tests.durability.test_kill import BUCKET, begun, connect, load_until
-from tests.process import Key, NodeProcess
+from tests.process import NodeProcess
 from tests.stored_blocks import stored_blocks
 
-SMALL = {f"small-{number:02}": b"%02d " % number * 80 for number in range(60)}
 KILLS = 5
 
 
@@ -33,13 +33,6 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
     node = NodeProcess(tmp_path)
     yield node
     node.kill()
-
-
-def doctor(node: NodeProcess, *words: str) -> tuple[int, str]:
-    """Run `doctor` and return its exit code and combined output."""
-    command = [*node._command(), "doctor", *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    return done.returncode, done.stdout + done.stderr
 
 
 @pytest.mark.timeout(600)
@@ -86,17 +79,6 @@ def flipped(path: Path, place: int) -> None:
     content = bytearray(path.read_bytes())
     content[place] ^= 1
     path.write_bytes(content)
-
-
-def served(node: NodeProcess, key: Key) -> dict[str, bytes]:
-    """Start the node and return the small objects that it serves."""
-    node.start()
-    client = connect(node, key)
-    replies = {name: client.call("GET", BUCKET, name) for name in SMALL}
-    client.close()
-    node.kill()
-    assert {reply.status for reply in replies.values()} <= {200, 404}
-    return {name: reply.body for name, reply in replies.items() if reply.status == 200}
 
 
 def report(node: NodeProcess, name: str, *words: str) -> dict[str, Any]:

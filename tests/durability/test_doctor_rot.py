@@ -20,7 +20,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.durability.test_kill import BUCKET, begun, connect
+from tests.durability.crashes import BUCKET, begun, connect
 from tests.process import NodeProcess
 from tests.stored_blocks import stored_blocks
 

@@ -15,21 +15,18 @@ import itertools
 import os
 import random
 import re
-import threading
 import time
-from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
 
+from tests.durability.crashes import begun, connect
+from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up
-from tests.durability.test_kill import begun, connect
-from tests.process import Key, NodeProcess
-from tests.sigv4 import Client
+from tests.process import NodeProcess
 
 DISK_MIB = int(os.environ.get("FULL_DISK_MIB", "400"))
-MIB = 1 << 20
 SMALL_BYTES = 2900
 """Small enough to be stored inline, in the metadata."""
 BIG_BYTES = 8 * MIB
@@ -39,67 +36,6 @@ LEFT_BYTES = 32 * MIB
 DELETED = 200
 SAMPLE = 300
 CUTS = 3
-CALLERS = 4
-BUCKET = "full"
-
-
-def content(name: str, size: int) -> bytes:
-    return random.Random(name).randbytes(size)
-
-
-class Work:
-    """Concurrent requests that continue until one is rejected, none are left, or the node dies."""
-
-    def __init__(
-        self, node: NodeProcess, key: Key, names: Iterable[str], act: Callable[[Client, str], bool]
-    ) -> None:
-        self.done: list[str] = []
-        self.begun: list[str] = []
-        self._names, self._act, self._lock = iter(names), act, threading.Lock()
-        self._threads = [
-            threading.Thread(target=self._run, args=[connect(node, key)]) for _ in range(CALLERS)
-        ]
-        for thread in self._threads:
-            thread.start()
-
-    def _run(self, client: Client) -> None:
-        try:
-            while name := self._next():
-                if not self._act(client, name):
-                    return
-                self.done.append(name)
-        except (OSError, http.client.HTTPException):
-            pass  # the power failed, so the request may or may not have been applied
-        finally:
-            client.close()
-
-    def _next(self) -> str | None:
-        with self._lock:
-            name = next(self._names, None)
-            self.begun += [name] if name else []
-            return name
-
-    @property
-    def running(self) -> bool:
-        return any(thread.is_alive() for thread in self._threads)
-
-    def wait(self) -> list[str]:
-        for thread in self._threads:
-            thread.join()
-        return self.done
-
-
-def put(size: int) -> Callable[[Client, str], bool]:
-    def act(client: Client, name: str) -> bool:
-        status = client.call("PUT", BUCKET, name, body=content(name, size)).status
-        assert status in (200, 503)
-        return status == 200
-
-    return act
-
-
-def delete(client: Client, name: str) -> bool:
-    return client.call("DELETE", BUCKET, name).status == 204
 
 
 def merging_rows(node: NodeProcess) -> float:
@@ -109,14 +45,6 @@ def merging_rows(node: NodeProcess) -> float:
     connection.close()
     assert found is not None
     return float(found[1])
-
-
-def check(client: Client, present: list[str], size: int, gone: Iterable[str] = ()) -> None:
-    for name in present:
-        reply = client.call("GET", BUCKET, name)
-        assert (reply.status, reply.body) == (200, content(name, size)), name
-    for name in gone:
-        assert client.call("GET", BUCKET, name).status == 404, name
 
 
 @pytest.mark.timeout(3600)

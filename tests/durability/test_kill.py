@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import random
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.durability.load import ABSENT, Owed, Writer, listed, settle
-from tests.process import REGION, Key, NodeProcess
-from tests.sigv4 import Client, Signer
-
-WRITERS = 4
-KEYS_PER_WRITER = 12
-BUCKET = "durable"
+from tests.durability.crashes import (
+    survive,
+)
+from tests.process import NodeProcess
 
 
 @pytest.fixture
@@ -23,71 +18,6 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
     node = NodeProcess(tmp_path)
     yield node
     node.kill()
-
-
-def connect(node: NodeProcess, key: Key) -> Client:
-    host = node.endpoint.removeprefix("http://")
-    return Client(node.endpoint, Signer(host, key.access_key, key.secret_key, REGION))
-
-
-def begun(node: NodeProcess, bucket: str = BUCKET) -> Key:
-    """Start a fresh node with a bucket, and return a key that can write to it."""
-    node.start()
-    node.lay_out()
-    key = node.create_key("writer")
-    client = connect(node, key)
-    assert client.call("PUT", bucket).status == 200
-    client.close()
-    return key
-
-
-def load_until(
-    end: Callable[[], None], node: NodeProcess, writers: list[Writer], seconds: float
-) -> None:
-    for writer in writers:
-        writer.start()
-    time.sleep(seconds)
-    end()
-    for writer in writers:
-        writer.stopping.set()
-        writer.join()
-    refused = [writer.refused for writer in writers if writer.refused is not None]
-    assert not refused, f"{refused}\n{node.log_tail()}"
-
-
-def check(node: NodeProcess, key: Key, owed: dict[str, Owed]) -> None:
-    client = connect(node, key)
-    wrong = settle(client, BUCKET, owed)
-    present = sorted(name for name, debt in owed.items() if debt.states != {ABSENT})
-    keys = listed(client, BUCKET)
-    client.close()
-    assert not wrong, f"{wrong}\n{node.log_tail()}"
-    assert keys == present
-
-
-def survive(
-    node: NodeProcess, ends: int, end: Callable[[], None], seconds: tuple[float, float]
-) -> None:
-    """Start a node, then `ends` times apply load for some `seconds`, call `end` and verify."""
-    chance = random.Random(ends)
-    key = begun(node)
-    owed = [
-        {f"{writer}/{number:02}": Owed() for number in range(KEYS_PER_WRITER)}
-        for writer in range(WRITERS)
-    ]
-    everything = {name: debt for part in owed for name, debt in part.items()}
-    acknowledged = 0
-    for number in range(ends):
-        writers = [
-            Writer(f"{number}-{place}", connect(node, key), BUCKET, part)
-            for place, part in enumerate(owed)
-        ]
-        load_until(end, node, writers, chance.uniform(*seconds))
-        acknowledged += sum(writer.acknowledged for writer in writers)
-        node.start()
-        check(node, key, everything)
-    node.stop()
-    assert acknowledged > ends * WRITERS, f"hardly any load: {acknowledged} operations"
 
 
 @pytest.mark.timeout(600)

@@ -8,32 +8,16 @@ import time
 
 import pytest
 
-from tests.cluster.processes import ProcessCluster, is_settled
 from tests.durability.hostile_key import MIB, HostileKey
-from tests.durability.small_disk import fill_up, free_bytes, small_disk
+from tests.durability.small_disk import fill_up, free_bytes
+from tests.durability.small_nodes import nodes_on_small_disks
 from tests.process import Key
-from tests.release.nodes import ROOT, TreeNode
-from tests.release.test_rolling_upgrade import extract_release
+from tests.release.nodes import ROOT
+from tests.release.released_code import extract_release
 
 pytestmark = pytest.mark.timeout(400)
 
-DISK_MIB = 76
 BUCKET = "backups"
-
-
-@contextlib.contextmanager
-def nodes_on_small_disks(tmp_path, count, tree=ROOT, mib=DISK_MIB):
-    with contextlib.ExitStack() as stack:
-        nodes = []
-        for number in range(count):
-            node = TreeNode(stack.enter_context(small_disk(tmp_path / f"disk{number}", mib)), count)
-            node.log, node.tree = tmp_path / f"log{number}", tree
-            stack.callback(node.kill)
-            nodes.append(node)
-        cluster = ProcessCluster(nodes)
-        cluster.start()
-        cluster.until(lambda: all(map(is_settled, nodes)))
-        yield cluster
 
 
 def vault(node) -> Key:

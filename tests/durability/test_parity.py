@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.durability.test_doctor import SMALL, doctor, served
-from tests.durability.test_kill import BUCKET, begun, connect
-from tests.durability.test_reclaiming import until
+from tests.durability.crashes import BUCKET, begun, connect
+from tests.durability.doctor import SMALL, doctor, served
+from tests.durability.large_objects import until
 from tests.process import Key, NodeProcess
 
 REPAIRED = "returned bad data"

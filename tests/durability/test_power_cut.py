@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.durability.crashes import survive
 from tests.durability.power import cut_power, disk
-from tests.durability.test_kill import survive
 from tests.process import NodeProcess
 
 DISK_MIB = 2000

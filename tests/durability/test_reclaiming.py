@@ -6,7 +6,6 @@ import contextlib
 import itertools
 import os
 import shutil
-import time
 from functools import partial
 
 import pytest
@@ -15,13 +14,13 @@ from garage_lite.core.block.space import is_low
 from garage_lite.core.disk.pack.workspace import RESERVE_MIB
 from tests import process
 from tests.clients.conftest import need
+from tests.durability.crashes import begun, connect
+from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put, until
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
-from tests.durability.test_full_power_cut import BUCKET, MIB, Work, check, delete, put
-from tests.durability.test_kill import begun, connect
 from tests.process import NodeProcess
 from tests.release.nodes import program
-from tests.release.test_rolling_upgrade import extract_release
+from tests.release.released_code import extract_release
 from tests.stored_blocks import pack_bytes, pack_files, single_files
 
 DISK_MIB = 128
@@ -29,13 +28,6 @@ SMALL_BYTES = 8000
 PROMISED_SECONDS = 60
 """A refused client is told that the space of deleted objects is usable within a minute."""
 CUTS = 3
-
-
-def until(condition, node, seconds=120, pause=0.2):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, node.log_tail()
-        time.sleep(pause)
 
 
 def names(prefix):

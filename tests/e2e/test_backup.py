@@ -17,12 +17,12 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import START_SECONDS_MAX, Appliance
+from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.privileged.host import SimBox, SimDisk, Twin
 
 CONTENT = random.Random(1).randbytes(2_500_000)
 NEW_PASSWORD = "another long passphrase"
-SLOW = {"timeout": 60_000}
 
 
 def usb_disk(contents):
@@ -43,17 +43,6 @@ def running_box(directory, *disks):
     finally:
         box.kill()
         twin.end()
-
-
-def press(page, name):
-    page.get_by_role("button", name=name, exact=True).click()
-
-
-def log_in(page, box, password):
-    page.context.clear_cookies()
-    page.goto(f"{box.url}/login")
-    page.locator("[name=password]").fill(password)
-    page.locator("main form .button.primary").click()
 
 
 def claim(page, box):

@@ -10,14 +10,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.e2e.appliance import Appliance
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.console_appliance import SetUp
 from tests.privileged.host import SimBox, Twin
-
-
-class SetUp(Appliance, ConsoleNode):
-    """An appliance that supports logging in to its console."""
 
 
 @pytest.fixture

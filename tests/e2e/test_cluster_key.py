@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import Appliance
+from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
-from tests.e2e.test_backup import SLOW, log_in, press
 from tests.process import Key
 
 

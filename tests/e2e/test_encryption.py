@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, opened, picture
 from tests.e2e.client import Client
-from tests.e2e.test_wizard_ways import ICON, box, log_in, see  # noqa: F401
+from tests.e2e.wizard_pages import ICON, box, log_in, see  # noqa: F401
 
 
 def test_uploads_are_encrypted_once_the_bucket_card_says_so(page, node):

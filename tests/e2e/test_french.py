@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from garage_lite.web.i18n import translate
 from tests.e2e.browser import picture
-from tests.web.test_server_messages import EXAMPLES
+from tests.web.message_examples import EXAMPLES
 
 
 def french(key):

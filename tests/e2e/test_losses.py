@@ -9,11 +9,11 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
-from tests.durability.test_reclaiming import until
+from tests.durability.large_objects import until
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
-from tests.e2e.test_rescue import NAME, look, make_node
+from tests.e2e.rescue import NAME, look, make_node
 from tests.process import PROGRAM
 from tests.stored_blocks import pack_files
 

@@ -17,8 +17,8 @@ from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
-from tests.e2e.test_box import SetUp
-from tests.e2e.test_rescue import look
+from tests.e2e.console_appliance import SetUp
+from tests.e2e.rescue import look
 from tests.privileged.host import SimBox, SimDisk, Twin
 
 

@@ -10,7 +10,7 @@ import re
 from playwright.sync_api import expect
 
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
-from tests.e2e.test_wizard import Person, box
+from tests.e2e.wizard_user import Person, box
 
 __all__ = ["box"]
 

@@ -4,39 +4,15 @@ from __future__ import annotations
 
 import random
 import re
-from contextlib import ExitStack
 
-import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NARROW, PASSWORD, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
-from tests.e2e.conftest import ConsoleNode
+from tests.e2e.rescue import NAME, look, make_node
 from tests.process import free_ports
 
-NAME = '<b>"lost"</b>-' + "x" * 60
-
-
-@pytest.fixture
-def make_node(tmp_path):
-    with ExitStack() as stack:
-
-        def make(name):
-            (tmp_path / name).mkdir()
-            found = ConsoleNode(tmp_path / name)
-            stack.callback(found.kill)
-            return found
-
-        yield make
-
-
-def look(page, name):
-    check_accessible(page)
-    picture(page, name)
-    page.set_viewport_size(NARROW)
-    check_fits(page)
-    picture(page, f"{name}-narrow")
-    page.set_viewport_size(WIDE)
+__all__ = ["make_node"]
 
 
 def test_only_files_that_are_still_lost_are_deleted(browser, make_node) -> None:

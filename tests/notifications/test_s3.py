@@ -15,7 +15,7 @@ from garage_lite.core.model.notifications.rules import TARGETS
 from garage_lite.core.store import notifications
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.settings import SharedSettings
-from tests.core.workers.test_lifecycle import Expiring, rule
+from tests.core.workers.expiration import Expiring, rule
 
 ALL = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*")
 

@@ -10,7 +10,7 @@ import pytest
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import ProcessCluster, is_settled
 from tests.release.nodes import ROOT, TreeNode
-from tests.release.test_rolling_upgrade import released_tree  # noqa: F401 - a fixture
+from tests.release.released_code import released_tree  # noqa: F401 - a fixture
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 4000, 40_000)}
 SECONDS_MAX = 120

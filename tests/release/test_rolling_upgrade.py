@@ -6,11 +6,6 @@ is healthy again. Every other request must succeed on its first attempt.
 
 import collections
 import contextlib
-import io
-import os
-import shutil
-import subprocess
-import tarfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
@@ -23,7 +18,6 @@ from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.owner import Owner
 from tests.cluster.processes import ProcessCluster, is_settled
 from tests.release.answers import completion_xml, parse_xml
-from tests.release.archives import RELEASES, extract
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import (
     ROOT,
@@ -33,32 +27,15 @@ from tests.release.nodes import (
     request,
     wait_until_healthy,
 )
+from tests.release.released_code import released_tree
 from tests.sigv4 import Client
+
+__all__ = ["released_tree"]
 
 WORKERS = 3
 VERSIONED = "versioned"
 ENABLE_VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
-
-
-def extract_release(commit, directory):
-    """Return a new subdirectory with the package of a release, taken from the git history."""
-    git = ["git", "-C", str(ROOT)]
-    give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
-    if shutil.which("git") is None:
-        give_up(f"git is needed to get the code of {commit}, and is not installed")
-    found = subprocess.run([*git, "cat-file", "-e", f"{commit}^{{commit}}"], capture_output=True)
-    if found.returncode:
-        give_up(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
-    data = subprocess.check_output([*git, "archive", commit, "garage_lite"])
-    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-        extract(archive, directory / commit)
-    return directory / commit
-
-
-@pytest.fixture(params=RELEASES)
-def released_tree(request, tmp_path):
-    return extract_release(request.param, tmp_path)
 
 
 @pytest.fixture

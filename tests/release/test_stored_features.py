@@ -12,8 +12,8 @@ from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import BACKUP_FOLDER, RELEASES
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
 from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form
-from tests.release.test_rolling_upgrade import extract_release
-from tests.release.test_stored_data import check_login, single, start, three_nodes
+from tests.release.released_code import extract_release
+from tests.release.stored_data import check_login, single, start, three_nodes
 from tests.services.backup.machine import command
 
 __all__ = ["single", "three_nodes"]

@@ -31,10 +31,8 @@ from tests.process import READY_SECONDS_MAX
 from tests.release.archives import RELEASES, version_of
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
-from tests.release.test_rolling_upgrade import extract_release
-from tests.updates.programs import HOLD, KEY, QUICK, make_program
-from tests.updates.test_console import Box
-from tests.updates.test_rolling import Member
+from tests.release.released_code import extract_release
+from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program
 
 pytestmark = pytest.mark.timeout(600)
 FORMATS = {"1225d80": 1, "ee5fa55e": 2}

@@ -31,6 +31,8 @@ from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
 from garage_lite.updates.manifest import PACKAGE, PROGRAM, Artifact, ReleaseManifest, signed_header
 from garage_lite.updates.program import own_architecture
 from selftest import family, found
+from tests.cluster.processes import ClusterNode
+from tests.e2e.conftest import ConsoleNode
 from tests.process import READY_SECONDS_MAX, NodeProcess
 
 ROOT = Path(__file__).parent.parent.parent
@@ -192,3 +194,11 @@ class ProgramNode(NodeProcess):
 
     def _command(self) -> list[str]:
         return [str(self.program), "-c", str(self.config)]
+
+
+class Box(ProgramNode, ConsoleNode):
+    """A claimed node that runs from its own single-file program."""
+
+
+class Member(ClusterNode, ProgramNode):
+    """A cluster node that runs from its own single-file program."""

@@ -12,15 +12,10 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
-from tests.e2e.conftest import ConsoleNode
 from tests.process import READY_SECONDS_MAX
-from tests.updates.programs import NEW, OLD, ProgramNode, make_program, make_update
+from tests.updates.programs import NEW, OLD, Box, make_program, make_update
 
 pytestmark = pytest.mark.timeout(600)
-
-
-class Box(ProgramNode, ConsoleNode):
-    """A claimed node that runs from its own single-file program."""
 
 
 @pytest.fixture

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import errno
-import hashlib
 from collections.abc import Iterator
 
 import pytest
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
-from garage_lite.core.ports import OpenMode
 from garage_lite.updates.install import SPARE_BYTES, Installation
-from garage_lite.updates.manifest import PROGRAM, Artifact
 from garage_lite.updates.plan import (
     TRIES_MAX,
     StartupAction,
@@ -23,27 +20,9 @@ from garage_lite.updates.plan import (
     startup_action,
 )
 from tests.sim.harness.files import SimFiles
+from tests.updates.installation import NEW, OLD, PATH, PRODUCT, box, content
 
-PATH = "/bin/garage-lite"
-OLD, NEW = b"old" * 2000, b"new!" * 2000
 VERSIONS = {OLD: "0.1.0", NEW: "0.2.0"}
-PRODUCT = Artifact("given", "amd64", PROGRAM, len(NEW), hashlib.sha256(NEW).hexdigest())
-
-
-def box(capacity: int = 1 << 40) -> SimFiles:
-    """Return a file system that contains only the old program."""
-    files = SimFiles(capacity=capacity)
-    files.make_directory("/bin")
-    file = files.open(PATH, OpenMode.CREATE)
-    file.write_at(0, [OLD])
-    file.sync()
-    files.sync_directory("/bin")
-    files.sync_directory("/")
-    return SimFiles(files.disk, capacity)
-
-
-def content(files: SimFiles, path: str = PATH) -> bytes:
-    return bytes(files.disk.file(path).content)
 
 
 def take(place: Installation, data: bytes = NEW) -> None:

@@ -7,13 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.load import ask
-from tests.cluster.processes import ClusterNode, process_cluster
-from tests.cluster.test_processes import unanswered, under_load
-from tests.updates.programs import NEW, ProgramNode, two_versions
-
-
-class Member(ClusterNode, ProgramNode):
-    """A cluster node that runs from its own single-file program."""
+from tests.cluster.processes import process_cluster
+from tests.cluster.steady_load import unanswered, under_load
+from tests.updates.programs import NEW, Member, two_versions
 
 
 @pytest.mark.timeout(600)

@@ -15,8 +15,8 @@ from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.install import Installation
 from garage_lite.updates.manifest import MANIFEST_NAME, ReleaseManifest, read_header, signed_header
 from garage_lite.updates.sources import UpdateSource
+from tests.updates.installation import NEW, PATH, PRODUCT, box, content
 from tests.updates.programs import KEY
-from tests.updates.test_install import NEW, PATH, PRODUCT, box, content
 from tests.web.certificates import make_certificate
 
 

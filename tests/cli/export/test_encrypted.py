@@ -6,7 +6,7 @@ import shutil
 from garage_lite.config import CLUSTER_KEYS_NAME
 from garage_lite.services.export.folder import MANIFEST
 from garage_lite.services.export.paths import STATE_DIRECTORY
-from tests.cli.export.test_running_node import export, running  # noqa: F401
+from tests.cli.export.running_node import export, running  # noqa: F401
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents
 

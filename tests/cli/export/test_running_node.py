@@ -1,46 +1,14 @@
 """Exports through real node processes."""
 
 import itertools
-import subprocess
 import threading
 
-import boto3
-import pytest
-from botocore.config import Config
-
-from tests.process import PROGRAM, REGION, NodeProcess
+from tests.cli.export.running_node import export, running
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents, files, records
 from tests.stored_blocks import stored_blocks
 
-
-@pytest.fixture
-def running(tmp_path):
-    """A node with the bucket `photos`, and an S3 client for it."""
-    node = NodeProcess(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
-        key = node.create_key("owner")
-        s3 = boto3.client(
-            "s3",
-            endpoint_url=node.endpoint,
-            region_name=REGION,
-            aws_access_key_id=key.access_key,
-            aws_secret_access_key=key.secret_key,
-            config=Config(s3={"addressing_style": "path"}),
-        )
-        s3.create_bucket(Bucket="photos")
-        yield node, s3
-        s3.close()
-    finally:
-        node.kill()
-
-
-def export(node, *words):
-    command = [*PROGRAM, "-c", str(node.config), "export", *map(str, words)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    return done.returncode, done.stdout + done.stderr
+__all__ = ["running"]
 
 
 def test_the_running_and_the_stopped_node_give_the_same_export(running, tmp_path):

@@ -26,8 +26,8 @@ from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.store.objects.checksums import digests_of
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from tests.core.store.multipart.test_service import WHOLE, complete, create, put_all, put_part
-from tests.core.store.objects.test_sse_c import KEY, OTHER
+from tests.core.store.multipart.uploads import WHOLE, complete, create, put_all, put_part
+from tests.core.store.objects.customer_keys import KEY, OTHER
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
 

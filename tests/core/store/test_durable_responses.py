@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 from garage_lite.core.errors import PreconditionFailed
 from garage_lite.core.store.objects.requests import WriteCondition
-from tests.core.store.multipart.test_service import complete, create, put_all
+from tests.core.store.multipart.uploads import complete, create, put_all
 from tests.core.store.world import World
 
 

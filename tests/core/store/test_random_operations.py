@@ -15,7 +15,7 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
-from tests.core.store.multipart.test_service import complete, create, put_part
+from tests.core.store.multipart.uploads import complete, create, put_part
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
 
 KEYS = [b"a", b"b", b"b/c", b"\0", b"long" * 200]

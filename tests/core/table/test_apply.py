@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.block.resync import due_of
-from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.ids import BlockHash, DataId, NodeId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
@@ -16,34 +16,12 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import CascadeKind, Table, VersionTimestamp, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
-from garage_lite.core.table.schema import Change, Removal, Update
+from garage_lite.core.table.schema import Removal, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
+from tests.core.table.sample_versions import BUCKET, put, version, version_id
 from tests.core.table.views import DictView
 
-BUCKET = BucketId(bytes(range(32)))
 NODE = NodeId(bytes(32))
-
-
-def version_id(number: int) -> VersionId:
-    return VersionId(number.to_bytes(16, "big"))
-
-
-def version(
-    number: int, kind: VersionKind = VersionKind.INLINE, floor: Supersedes = Supersedes.ALL
-) -> ObjectVersion:
-    size = 0 if kind is VersionKind.DELETE_MARKER else number
-    return ObjectVersion(
-        VersionTimestamp(number, 0, version_id(number)), kind, number, size, supersedes=floor
-    )
-
-
-def put(row: ObjectVersion, name: bytes = b"photo") -> list[Change]:
-    changes: list[Change] = [
-        Update(rowkeys.object_row(rowkeys.object_prefix(BUCKET, name), row.timestamp), row.encode())
-    ]
-    if row.kind is VersionKind.INLINE:
-        changes.append(Update(rowkeys.inline_row(BUCKET, row.id), b"x" * row.size))
-    return changes
 
 
 def counters(view: DictView) -> Counters:

@@ -15,7 +15,7 @@ from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import Update
 from tests.core.model.rows import BUCKET
 from tests.core.table.recount import recount
-from tests.core.table.test_joins import updates
+from tests.core.table.strategies import updates
 from tests.core.table.views import DictView
 
 

@@ -8,7 +8,7 @@ from garage_lite.core.model.objects import Supersedes, VersionKind, live_version
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.read_merge import ReadResponse, merge_responses
 from garage_lite.core.table.version_history import decode_versions
-from tests.core.table.test_apply import put, version
+from tests.core.table.sample_versions import put, version
 from tests.core.table.views import DictView
 
 WITH_ID = version(1, floor=Supersedes.NONE)._replace(null=False)

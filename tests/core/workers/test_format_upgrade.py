@@ -11,8 +11,8 @@ from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN, decode_manifest
 from garage_lite.core.workers.format_upgrade import RETRY_SECONDS, upgrading_format
+from tests.core.disk.lsm.examination import look
 from tests.core.disk.lsm.metadata_world import DIRECTORY, everything, open_store
-from tests.core.disk.lsm.test_doctor import look
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 

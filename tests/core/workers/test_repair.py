@@ -44,7 +44,7 @@ from garage_lite.system import SystemClock
 from tests.core.blocks_on_disk import named, noise
 from tests.core.tables_on_disk import TablesOnDisk
 from tests.core.workers.block.block_node import Node
-from tests.core.workers.table.test_cascade import (
+from tests.core.workers.table.sample_rows import (
     BUCKET,
     NODE,
     block,

@@ -2,10 +2,8 @@
 
 import asyncio
 import errno
-import functools
 
 import pytest
-from blake3 import blake3
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import DataDirError, InvalidArgument
@@ -23,6 +21,7 @@ from garage_lite.services.backup.format import INDEX, INDEX_COPY, BackupFailed, 
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.source import stopped_node
 from tests.core.store.world import Bytes
+from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
     BLOCK_BYTES,
     CONFIG,
@@ -32,44 +31,14 @@ from tests.services.backup.world import (
     content,
     ignore,
 )
-from tests.sim.harness.loop import run
 
-OBJECTS = {"a": content(1), "b": content(2), "small": b"inline", "text": b"ab" * BLOCK_BYTES}
 HOUR = 3600
 PAST_DELETION = 700
 """Seconds after which a block that nothing holds has been deleted."""
 
 
-def simulated(test):
-    """Run a coroutine test in virtual time."""
-
-    @functools.wraps(test)
-    def wrapper(*arguments, **named):
-        run(test(*arguments, **named))
-
-    return wrapper
-
-
-def first_block(data):
-    return blake3(data[:BLOCK_BYTES]).digest()
-
-
 def piece_of(data):
     return f"{FOLDER}/{block_path(first_block(data))}"
-
-
-async def backed_up():
-    host = SimHost()
-    async with host.running() as node:
-        await node.put(**OBJECTS)
-        await node.back_up()
-    return host
-
-
-async def restored(host, **options):
-    other = host.new_machine()
-    await other.restore(**options)
-    return await other.objects()
 
 
 def doctor(host):

@@ -16,7 +16,7 @@ from garage_lite.services.backup.history import HISTORY, UNREADABLE_ADVICE
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.source import stopped_node
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
-from tests.services.backup.test_engine import OBJECTS, backed_up, first_block, restored, simulated
+from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
     CONFIG_FILE,
     FOLDER,

@@ -15,7 +15,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.source import stopped_node
-from tests.services.backup.test_engine import OBJECTS, first_block, simulated
+from tests.services.backup.round_trip import OBJECTS, first_block, simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content, ignore
 
 DATA, METALOG = "/node/data", "/node/meta/metalog"

@@ -7,7 +7,7 @@ import shutil
 
 from tests.release.answers import changed_answers
 from tests.release.nodes import damage_found
-from tests.release.test_stored_data import check_login, finish_uploads, release, single
+from tests.release.stored_data import check_login, finish_uploads, release, single
 from tests.services.backup.machine import command
 
 __all__ = ["release", "single"]

@@ -17,7 +17,7 @@ from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.backup.verify import verify
 from tests.core.store.world import Bytes
-from tests.sim.cases.test_power_cut import content_of
+from tests.sim.cases.contents import content_of
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
 

@@ -13,7 +13,7 @@ from garage_lite.services.certificates import probe
 from garage_lite.services.certificates.diagnosis import Reply
 from garage_lite.services.certificates.forwarding import WebPortForwarding
 from garage_lite.system import SystemEntropy
-from tests.core.net.lan.test_port_mapping import OUTSIDE, Gateway, router_of
+from tests.core.net.lan.gateway import OUTSIDE, Gateway, router_of
 
 
 @pytest.mark.parametrize(

@@ -18,22 +18,11 @@ from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
 from garage_lite.services.transfer.client.s3 import S3Client
 from tests.services.transfer import proxy as faults
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
+from tests.services.transfer.sample_keys import ODD_KEYS
 from tests.web.certificates import make_certificate
 from tests.web.world import OffsetClock, S3World
 
 QUICK = Backoff(attempts=3, first_s=0.001, longest_s=0.001)
-ODD_KEYS = [
-    "../up",
-    "a//b",
-    "/lead",
-    "a+b c",
-    "a/./b",
-    "%41?#&",
-    "ctl\x01\r\n",
-    "é😀",
-    "dir/",
-    "..",
-]
 
 
 @pytest.fixture

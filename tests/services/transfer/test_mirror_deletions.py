@@ -10,8 +10,8 @@ import pytest
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.mirror.names import KeyFilter, as_path
 from tests.services.transfer import proxy as faults
+from tests.services.transfer.mirror_pair import p
 from tests.services.transfer.proxy import ALWAYS
-from tests.services.transfer.test_mirror import p
 
 __all__ = ["p"]
 

@@ -17,9 +17,8 @@ import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.ports import OpenMode
-from tests.sim.cases.test_conditional import at, run_on
-from tests.sim.cases.test_healing import queue_of
-from tests.sim.cases.test_long_links import put_many
+from tests.sim.cases.bulk import put_many, queue_of
+from tests.sim.cases.scripted import at, run_on
 from tests.sim.harness.blocks import block_bytes, packs, stored_blocks
 from tests.sim.harness.cluster import Cluster, SimNode
 

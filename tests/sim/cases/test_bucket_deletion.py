@@ -29,7 +29,7 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import BUCKET, at, run_on
+from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import Cluster
 
 KEY = b"key"

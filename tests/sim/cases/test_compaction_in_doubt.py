@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.sim.cases.test_losses import (
+from tests.sim.cases.losses import (
     PAST_DELAYS,
     accept,
     go_back,

@@ -8,44 +8,18 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.errors import GarageLiteError, NoSuchUpload, Unavailable
+from garage_lite.core.errors import NoSuchUpload, Unavailable
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.complete import CompleteResult
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import ABSENT, BUCKET, ROUND_TRIP, at, get, run_on
+from tests.sim.cases.multipart import KEY, begun, complete, part
+from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at, get, run_on
 from tests.sim.harness.cluster import Cluster
 
-KEY = b"key"
 FIRST, SECOND = b"1" * 2000, b"2" * 4000
 MOMENTS = [ROUND_TRIP * part for part in (0.25, 0.75, 1.25, 1.5, 1.75, 2.25)]
 """Delays in seconds. At each one, different messages of a completion are in flight."""
-
-
-async def begun(cluster: Cluster) -> VersionId:
-    request = CreateUploadRequest(BUCKET, KEY, "GK")
-    upload, _ = await at(cluster, 0, lambda node: node.uploads.create(request))
-    return upload
-
-
-async def part(
-    cluster: Cluster, by: int, upload: VersionId, number: int, body: bytes
-) -> CompletedPart:
-    request = PartRequest(BUCKET, KEY, upload, number, Bytes(body))
-    stored = await at(cluster, by, lambda node: node.uploads.put_part(request))
-    return CompletedPart(number, stored.etag_text)
-
-
-async def complete(
-    cluster: Cluster, by: int, upload: VersionId, *claims: CompletedPart, absent: bool = False
-) -> CompleteResult | GarageLiteError:
-    request = CompleteRequest(BUCKET, KEY, upload, claims, guard=ABSENT if absent else None)
-    try:
-        return await at(cluster, by, lambda node: node.uploads.complete(request))
-    except GarageLiteError as error:
-        return error
 
 
 async def abort(cluster: Cluster, by: int, upload: VersionId) -> None:

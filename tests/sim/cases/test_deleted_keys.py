@@ -27,7 +27,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, at
+from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop
 from tests.sim.harness.network import SimNetwork, Weather

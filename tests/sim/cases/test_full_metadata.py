@@ -25,8 +25,8 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import UNQUEUED
 from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import BUCKET
-from tests.sim.cases.test_space import content, limit, simulate
+from tests.sim.cases.limited_space import content, limit, simulate
+from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness import cluster as harness
 
 VERSIONED = Bucket(BucketId(b"v" * 32), 0, versioning=Lww(1, int(Versioning.ENABLED)))

@@ -17,16 +17,11 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
-from tests.sim.cases.test_conditional import at, run_on
-from tests.sim.cases.test_long_links import put_many, within
+from tests.sim.cases.bulk import put_many, queue_of, within
+from tests.sim.cases.scripted import at, run_on
 from tests.sim.harness.blocks import block_bytes, packs, stored_blocks
-from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
-
-
-def queue_of(node: SimNode) -> ResyncQueue:
-    assert node.running is not None
-    return node.running.workers.resync
 
 
 async def missed(cluster: Cluster, count: int, size: int) -> ResyncQueue:

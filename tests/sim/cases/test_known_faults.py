@@ -13,7 +13,7 @@ from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS
 from garage_lite.core.cluster.table.paxos_registers import DECIDE_SECONDS
 from garage_lite.core.errors import GarageLiteError, NoSuchKey, QuorumNotReached
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from tests.sim.cases.test_conditional import ABSENT, BUCKET, at, get, put, run_on
+from tests.sim.cases.scripted import ABSENT, BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 
 SKEW_US: Final = 20 * 60 * 1_000_000

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TypeVar
 
 import pytest
 
@@ -18,34 +16,17 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
-from tests.sim.cases.test_completions import KEY, begun, complete, part
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
-from tests.sim.cases.test_many_removals import stored
+from tests.sim.cases.bulk import put_many, stored, within
+from tests.sim.cases.multipart import KEY, begun, complete, part
+from tests.sim.cases.scripted import BUCKET, VERSIONED, at, run_on
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.clients import content
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
-
-T = TypeVar("T")
-
-
-async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
-    """Run `work` on the third node, and check that it takes at most `round_trips`."""
-    start = cluster.loop.time()
-    result = await at(cluster, 2, work)
-    assert round((cluster.loop.time() - start) / ROUND_TRIP) <= round_trips
-    return result
-
-
-async def put_many(node: Node, count: int, size: int) -> None:
-    bodies = {b"%d" % n: Bytes(random.Random(n).randbytes(size), chunk=size) for n in range(count)}
-    await asyncio.gather(*(node.objects.put(PutRequest(BUCKET, *one)) for one in bodies.items()))
 
 
 def test_small_blocks_travel_side_by_side() -> None:

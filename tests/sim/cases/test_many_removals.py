@@ -10,24 +10,12 @@ from garage_lite.core.cluster.table.paxos_acceptor import LEARN
 from garage_lite.core.cluster.table.service import ReadOp
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
-from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.node import Node
-from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
+from tests.sim.cases.bulk import stored
+from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.workloads.pairs import small_and_late
 
 BUCKETS = pytest.mark.parametrize("bucket", [BUCKET, VERSIONED], ids=["off", "versioned"])
-
-
-async def stored(cluster: Cluster, bucket: Bucket, count: int) -> list[DeleteKey]:
-    async def store(node: Node, key: bytes) -> DeleteKey:
-        version = await node.objects.put(PutRequest(bucket, key, Bytes(b"x")))
-        return DeleteKey(key, version.version_id)
-
-    return await at(
-        cluster, 0, lambda node: asyncio.gather(*(store(node, b"%d" % n) for n in range(count)))
-    )
 
 
 async def deleted(cluster: Cluster, by: int, bucket: Bucket, keys: list[DeleteKey]) -> float:

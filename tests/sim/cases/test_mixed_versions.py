@@ -22,7 +22,7 @@ from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.anti_entropy import ROUND_SECONDS
 from garage_lite.node import Node
-from tests.sim.cases.test_conditional import BUCKET, at, get, put, run_on
+from tests.sim.cases.scripted import BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.versions import saying_more
 from tests.sim.workloads.pairs import RECONNECT_SECONDS

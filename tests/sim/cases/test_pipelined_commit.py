@@ -18,7 +18,7 @@ from garage_lite.core.model.rowkeys import Table, block_ref_row, local_row, obje
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.node import Node
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, at, get, put, run_on
+from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.network import Hold
 

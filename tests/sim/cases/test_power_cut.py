@@ -23,7 +23,6 @@ from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.resync import entry_key
 from garage_lite.core.block.scrub import ScrubPhase
 from garage_lite.core.cluster.table import single_node
-from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, block_refs_prefix
@@ -35,6 +34,7 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node, Platform, running_node
 from tests.core.store.world import Bytes
+from tests.sim.cases.contents import content_of
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
@@ -126,15 +126,6 @@ class Client:
     async def _delete(self, key: bytes) -> None:
         async with self._keys[key].becoming(None):
             await self._node.objects.delete(self._bucket, key)
-
-
-async def content_of(node: Node, bucket: Bucket, key: bytes) -> bytes | None:
-    try:
-        version = await node.objects.head(bucket.id, key)
-    except NoSuchKey:
-        return None
-    stream = await node.objects.read(bucket.id, version, 0, version.size)
-    return b"".join([piece async for piece in stream])
 
 
 async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None:

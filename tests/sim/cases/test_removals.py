@@ -15,7 +15,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.objects.delete import DeleteResult
 from garage_lite.core.store.objects.requests import WriteCondition
-from tests.sim.cases.test_conditional import ROUND_TRIP, VERSIONED, at, put, run_on
+from tests.sim.cases.scripted import ROUND_TRIP, VERSIONED, at, put, run_on
 from tests.sim.harness.cluster import Cluster
 
 VERSIONS = 12

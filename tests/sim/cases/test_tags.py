@@ -15,7 +15,7 @@ from garage_lite.core.store.objects import attributes
 from garage_lite.core.store.objects.commit import find
 from garage_lite.core.table.schema import View
 from garage_lite.node import Node
-from tests.sim.cases.test_conditional import BUCKET, at, get, put, run_on
+from tests.sim.cases.scripted import BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 
 KEY = b"key"

@@ -16,7 +16,7 @@ from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row, pending_row
 from garage_lite.core.table.schema import Update
-from tests.sim.cases.test_conditional import BUCKET, at, get, put, run_on
+from tests.sim.cases.scripted import BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 
 CONTENT = bytes(range(250)) * 40

@@ -31,8 +31,8 @@ from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.lifecycle_scan import expire_current
 from tests.core.store.world import Bytes
-from tests.sim.cases import test_conditional
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
+from tests.sim.cases import scripted
+from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.clients import content
 from tests.sim.workloads.pairs import small_and_late
 
@@ -176,7 +176,7 @@ def test_a_part_and_an_attribute_follow_missed_ones_from_a_faster_clock():
 def test_the_timestamp_read_includes_an_undecided_write(older_replicas, monkeypatch):
     async def test(cluster):
         learning = cluster.network.hold(lambda _, called, __: called == LEARN)
-        await test_conditional.put(cluster, 0, b"chosen")
+        await scripted.put(cluster, 0, b"chosen")
         cluster.isolate([0])
         prefix = object_prefix(BUCKET.id, b"key")
         assert await at(cluster, 1, lambda node: node.tables.newest_clocks([prefix])) == {prefix: 0}

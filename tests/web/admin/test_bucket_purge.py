@@ -19,8 +19,8 @@ from garage_lite.core.model.object_lock.retention import (
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers import bucket_jobs, bucket_purge
 from garage_lite.core.workers.runtime.runner import BUSY
-from tests.web.admin.handlers.test_objects import Content
-from tests.web.admin.test_bucket_restore import Versioned
+from tests.web.admin.handlers.objects import Content
+from tests.web.admin.versioned_bucket import Versioned
 
 
 class Attacked(Versioned):

@@ -8,7 +8,7 @@ from aiohttp.test_utils import make_mocked_request
 from garage_lite.web.admin.legacy_paths import _PATHS, find_legacy_path
 from garage_lite.web.admin.operations import OPERATIONS
 from garage_lite.web.admin.service import metric_label
-from tests.web.admin.test_app import Port, port
+from tests.web.admin.listener import Port, port
 
 __all__ = ["port"]
 

@@ -18,14 +18,13 @@ from garage_lite.web.admin.operations import OPERATIONS, BodyForm
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.layout.build import GB
 from tests.notifications.receiver import receiver
+from tests.web.admin.checked_calls import CHECKER, Answers, of
 from tests.web.admin.conftest import HERE, Lone
-from tests.web.admin.handlers.test_objects import put
-from tests.web.admin.schema_check import Checker
-from tests.web.admin.test_app import Port, port
+from tests.web.admin.handlers.objects import put
+from tests.web.admin.listener import Port, port
 
 __all__ = ["port"]
 
-CHECKER = Checker(document())
 
 GARAGE = frozenset(
     """
@@ -42,11 +41,6 @@ GARAGE = frozenset(
 """.split()  # noqa: SIM905
 )
 """The operations of Garage 2.5."""
-
-
-def of(name: str) -> dict[str, Any]:
-    (shown,) = document()["paths"][f"/v2/{name}"].values()
-    return dict(shown)
 
 
 def body_schema(name: str) -> dict[str, Any]:
@@ -136,27 +130,6 @@ async def _not_unknown(lone: Lone, name: str, parameters: Any) -> None:
         await lone.do(name, parameters)
     except AdminError as error:
         assert "unknown fields" not in error.message
-
-
-class Answers:
-    """Calls operations and validates their responses against the document."""
-
-    def __init__(self, lone: Lone) -> None:
-        self._lone = lone
-        self.asked: set[str] = set()
-
-    async def do(self, name: str, parameters: Any = None) -> Any:
-        answer = await self._lone.do(name, parameters)
-        schema = of(name)["responses"]["200"]["content"]["application/json"]["schema"]
-        assert CHECKER.faults(answer, schema, name) == []
-        assert answer == json.loads(json.dumps(answer))
-        self.asked.add(name)
-        return answer
-
-    async def here(self, name: str, body: Any = None) -> Any:
-        answer = await self.do(name, {"node": "self", "body": body})
-        assert answer["error"] == {}
-        return answer["success"][HERE.hex()]
 
 
 async def test_real_answers_are_as_described(lone: Lone) -> None:

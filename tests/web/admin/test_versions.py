@@ -20,7 +20,7 @@ from garage_lite.core.store.versions import emptying, scan
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.table.schema import Update
 from garage_lite.web.admin.handlers.versions import operations
-from tests.web.admin.test_bucket_restore import Versioned
+from tests.web.admin.versioned_bucket import Versioned
 
 READ = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
 READ_ALL = READ | {"Resource": "arn:aws:s3:::photos/*"}

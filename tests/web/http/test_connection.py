@@ -7,7 +7,7 @@ import random
 import socket
 import struct
 from asyncio import selector_events
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -24,15 +24,12 @@ from garage_lite.web.http import connection as http_connection
 from garage_lite.web.http import fallback
 from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
-from garage_lite.web.http.middleware import Endpoint
-from garage_lite.web.http.request import HttpExchange, SentResponse
 from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.service import serve_s3
-from tests.sigv4 import UNSIGNED
-from tests.web.world import S3World, Wire, request_bytes
+from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
+from tests.web.world import S3World, Wire
 
 pytestmark = pytest.mark.usefixtures("http_handler")
-FAST_PATH_ONLY = pytest.mark.parametrize("http_handler", ["fast"], indirect=True)
 
 
 @pytest_asyncio.fixture
@@ -40,13 +37,6 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
     async with S3World(tmp_path) as world:
         assert (await world.call("PUT", "/bucket")).status == 200
         yield world
-
-
-def signed(w: S3World, method: str, path: str, body: bytes | None = None, **more: str) -> bytes:
-    headers = w.signer().sign(method, path, "", UNSIGNED)
-    if body is not None:
-        headers["Content-Length"] = str(len(body))
-    return request_bytes(method, path, {**headers, **more}, body or b"")
 
 
 async def test_both_ways_answer_alike(w: S3World) -> None:
@@ -202,41 +192,6 @@ async def test_an_idle_connection_is_closed(
         assert (await wire.answer()).status == 404
         assert await wire.ended()
         wire.close()
-
-
-async def until(holds: Callable[[], bool]) -> None:
-    while not holds():  # noqa: ASYNC110
-        await asyncio.sleep(0.005)
-
-
-class Gate:
-    """Blocks every request until `opened` is set."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.opened = asyncio.Event()
-        self.entered = 0
-        self.cancelled = 0
-        self.payloads: list[Any] = []
-        real: Callable[[Endpoint, HttpExchange], Awaitable[SentResponse]] = Endpoint.serve
-
-        async def serve(endpoint: Endpoint, exchange: HttpExchange) -> SentResponse:
-            self.entered += 1
-            self.payloads.append(exchange.payload)
-            endpoint.in_flight += 1
-            try:
-                await self.opened.wait()
-            except asyncio.CancelledError:
-                self.cancelled += 1
-                raise
-            finally:
-                endpoint.in_flight -= 1
-            return await real(endpoint, exchange)
-
-        monkeypatch.setattr(Endpoint, "serve", serve)
-
-    async def until_entered(self, count: int) -> None:
-        async with asyncio.timeout(10):
-            await until(lambda: self.entered >= count)
 
 
 async def test_who_goes_away_is_not_worked_for(

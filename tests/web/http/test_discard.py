@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.limits import MIB
 from garage_lite.web.http import discard
-from tests.web.http.test_connection import signed, until
+from tests.web.http.connections import signed, until
 from tests.web.world import S3World
 
 pytestmark = pytest.mark.usefixtures("http_handler")

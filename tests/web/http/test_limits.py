@@ -19,8 +19,8 @@ from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
 from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
-from tests.web.http.test_connection import FAST_PATH_ONLY, Gate, signed, until
-from tests.web.http.test_tls import seen
+from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
+from tests.web.http.tls_client import seen
 from tests.web.world import S3World, Wire
 
 PLACES: Final = 4

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.web.http.repair import HeadRepair
-from tests.web.http.test_connection import signed
+from tests.web.http.connections import signed
 from tests.web.world import S3World
 
 TWICE = b"GET /%s HTTP/1.1\r\nUser-Agent: a\r\n%suser-agent: b\r\n\r\n"

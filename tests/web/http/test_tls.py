@@ -24,6 +24,7 @@ from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
+from tests.web.http.tls_client import seen
 from tests.web.world import S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")
@@ -61,19 +62,6 @@ def opened(pair: Pair) -> Certificate:
 
 async def served(w: S3World, certificate: Certificate) -> HttpListener:
     return await serve_s3(w.context, ["127.0.0.1:0"], certificate=certificate)
-
-
-async def seen(port: int, **limits: Any) -> bytes:
-    """Return the certificate that is presented to a new connection."""
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    for name, value in limits.items():
-        setattr(context, name, value)
-    _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
-    shown = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-    writer.close()
-    assert isinstance(shown, bytes)
-    return shown
 
 
 def der(path: Path) -> bytes:

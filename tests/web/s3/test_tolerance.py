@@ -8,8 +8,8 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.web.s3.protocol.spelling import collapse_repeated
-from tests.web.s3.handlers.test_multipart import begin, complete_xml, put_part
-from tests.web.s3.handlers.test_post import send
+from tests.web.s3.handlers.multipart import begin, complete_xml, put_part
+from tests.web.s3.handlers.post_forms import send
 from tests.web.world import S3World
 
 SSE = {"x-amz-server-side-encryption": "AES256"}

@@ -15,7 +15,7 @@ from garage_lite.core.errors import QuorumNotReached, StorageFailed
 from garage_lite.core.model.website import RedirectTo, RoutingRule
 from garage_lite.web.http.server import open_listener
 from garage_lite.web.site.service import SiteService, serve_sites
-from tests.web.s3.handlers.test_sse_c import KEY
+from tests.web.s3.handlers.sse_c import KEY
 from tests.web.site.world import ROOT, SiteWorld
 from tests.web.world import Wire, request_bytes
 

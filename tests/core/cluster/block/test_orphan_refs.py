@@ -7,14 +7,13 @@ import asyncio
 import pytest
 
 from garage_lite.core.cluster.block import service as block_service
-from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import Table, page_row, pending_row
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.workers.block import orphan_refs
 from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.node import Node
-from tests.core.blocks_on_disk import named, noise
+from tests.core.blocks_on_disk import named
 from tests.core.cluster.block.block_cluster import (
     BUCKET,
     BlockCluster,
@@ -22,10 +21,10 @@ from tests.core.cluster.block.block_cluster import (
     data_id,
     rows_of,
 )
+from tests.core.cluster.block.uploads import A, put
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import run
 
-A = noise(1)
 LEASE_SECONDS = 300
 SETTLED_SECONDS = 800
 
@@ -41,13 +40,6 @@ def pending(w: BlockCluster, number: int, state: PendingState) -> Change:
     writer = w.cluster.nodes[0].id
     row = Pending(state, 1 << 60, writer, w.node(0).storage.boot)
     return Update(pending_row(BUCKET, data_id(number)), row.encode())
-
-
-async def put(w: BlockCluster, rows: list[Change]) -> BlockHash:
-    """Store a block with only the rows that were written before the writer crashed."""
-    block = named(A)
-    await w.cluster.nodes[0].run(lambda node: node.storage.blocks.put(block, [A], rows))
-    return block
 
 
 async def lose_page(w: BlockCluster) -> None:

@@ -19,7 +19,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from tests.core.blocks_on_disk import named
 from tests.core.cluster.block.block_cluster import BUCKET, block_cluster, data_id, rows_of
-from tests.core.cluster.block.test_orphan_refs import A, put
+from tests.core.cluster.block.uploads import A, put
 from tests.sim.harness.loop import run
 
 STAMP = VersionTimestamp(1, 0, VersionId(data_id(1)))

@@ -17,7 +17,7 @@ from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table, object_prefix
 from garage_lite.core.quorum import Consistency
 from tests.core.cluster.replicas import Replicas
-from tests.core.cluster.sync.test_anti_entropy import bucket, reference, version
+from tests.core.cluster.sync.sample_rows import bucket, reference, version
 from tests.core.cluster.syncing import Syncing
 from tests.sim.harness.loop import run
 

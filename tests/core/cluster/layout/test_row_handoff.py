@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from garage_lite.core.model.rowkeys import Table
-from tests.core.cluster.sync.test_anti_entropy import reference, version
+from tests.core.cluster.sync.sample_rows import reference, version
 from tests.core.cluster.syncing import Syncing
 from tests.sim.harness.loop import run
 

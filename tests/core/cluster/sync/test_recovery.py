@@ -15,7 +15,7 @@ from garage_lite.core.model.rowkeys import object_prefix, pending_row
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import TableGroup
-from tests.core.cluster.sync.test_anti_entropy import bucket, deletion, ident, reference, version
+from tests.core.cluster.sync.sample_rows import bucket, deletion, ident, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run

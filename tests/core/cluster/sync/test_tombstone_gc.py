@@ -9,7 +9,7 @@ import asyncio
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.tombstones import DEAD_MS, RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
-from tests.core.cluster.sync.test_anti_entropy import deletion, reference, version
+from tests.core.cluster.sync.sample_rows import deletion, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 

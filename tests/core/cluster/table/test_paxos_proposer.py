@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.cluster.table.paxos_acceptor import PREPARE
 from garage_lite.core.net.rpc.session import RpcRequest
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas, node_id
-from tests.core.cluster.table.test_paxos_registers import PREFIX, current, leave_undecided, run_on
+from tests.core.cluster.table.registers import PREFIX, current, leave_undecided, run_on
 
 
 def slow_to_promise(w: Replicas, number: int) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -20,11 +20,11 @@ from garage_lite.core.errors import (
     PreconditionFailed,
     QuorumNotReached,
 )
-from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.ids import BucketId
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import (
     KEY_END,
     Table,
@@ -32,13 +32,12 @@ from garage_lite.core.model.rowkeys import (
     ballot_row,
     catalog_row,
     in_bucket,
-    inline_row,
     object_prefix,
     object_row,
     register_of,
 )
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.paxos import NOTHING, Acceptor, Ballot, Proposal, Rows
+from garage_lite.core.paxos import NOTHING, Acceptor
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.cas import conditional_write, name_of
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
@@ -47,47 +46,24 @@ from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.core.workers.table.paxos_recovery import GC_AFTER_US, PaxosRecoveryWorker
 from tests.core.blind_writes import resolve_late_write
 from tests.core.cluster.replicas import Replicas, node_id
+from tests.core.cluster.table.registers import (
+    BUCKET,
+    PREFIX,
+    accepted_at,
+    current,
+    ident,
+    inline,
+    inline_of,
+    leave_undecided,
+    made,
+    run_on,
+)
 from tests.sim.harness.loop import run
-
-BUCKET = BucketId(b"\x42" * 32)
-PREFIX = object_prefix(BUCKET, b"lock")
-
-
-def run_on(
-    test: Callable[[Replicas], Coroutine[Any, Any, None]], count: int = 3, **options: Any
-) -> None:
-    async def main() -> None:
-        async with Replicas(count, **options) as world:
-            await test(world)
-
-    run(main())
-
-
-def ident(number: int) -> VersionId:
-    return VersionId(number.to_bytes(16, "big"))
-
-
-def made(number: int, clock: int = 0) -> ObjectVersion:
-    return ObjectVersion(
-        VersionTimestamp(clock, 0, ident(number)),
-        VersionKind.INLINE,
-        0,
-        3,
-        supersedes=Supersedes.ALL,
-    )
-
-
-def inline(number: int) -> Update:
-    return Update(inline_row(BUCKET, ident(number)), b"%03d" % number)
 
 
 def blind(number: int, clock: int) -> list[Update]:
     version = made(number, clock)
     return [Update(object_row(PREFIX, version.timestamp), version.encode()), inline(number)]
-
-
-def inline_of(number: int) -> Rows:
-    return ((inline(number).key, inline(number).value),)
 
 
 def absent(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
@@ -100,11 +76,6 @@ async def put_if_absent(
 ) -> ObjectVersion | CallerError:
     judge = conditional_write(PREFIX, made(number), absent, lambda placed: inline_of(number))
     return await w[node].registers.decide(PREFIX, judge, checks)
-
-
-async def current(w: Replicas, node: int) -> int | None:
-    rows = await w[node].versions(PREFIX)
-    return int.from_bytes(rows[0][0][-16:].translate(bytes(range(255, -1, -1)))) if rows else None
 
 
 def test_a_conditional_write_takes_two_round_trips_and_a_refusal_one() -> None:
@@ -182,24 +153,6 @@ def test_without_a_quorum_it_says_so_in_time() -> None:
         assert asyncio.get_running_loop().time() - begun < 60
 
     run_on(test)
-
-
-def accepted_at(w: Replicas, number: int) -> tuple[Ballot, Proposal]:
-    ballot = Ballot(w[0].next_timestamp(), node_id(0))
-    stamp = VersionTimestamp(0, 1, ident(number))
-    version = made(number)._replace(timestamp=stamp, order_final=True, ballot=ballot)
-    row = object_row(PREFIX, stamp)
-    rows = ((row, version.encode()), *inline_of(number))
-    return ballot, Proposal(name_of(row), rows)
-
-
-async def leave_undecided(w: Replicas, number: int, *nodes: int) -> None:
-    """Have `nodes` accept a proposal, as if the proposer crashed before completing it."""
-    ballot, proposal = accepted_at(w, number)
-    sent = [proposal.name, [list(row) for row in proposal.rows], []]
-    payload = [1, PREFIX, list(ballot), sent, [], [], []]
-    for node in nodes:
-        assert await w.answer(0, node, ACCEPT, payload) == []
 
 
 def test_a_reader_and_a_listing_settle_what_is_undecided_before_they_answer() -> None:

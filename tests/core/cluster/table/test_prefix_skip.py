@@ -19,7 +19,7 @@ from garage_lite.core.table.read_merge import SkippedRange
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.replicas import Replicas
 from tests.core.cluster.rows import BUCKET, ident, simulated, version
-from tests.core.cluster.table.test_paxos_registers import PREFIX, leave_undecided
+from tests.core.cluster.table.registers import PREFIX, leave_undecided
 
 
 async def folders(w: Replicas, reader: int, delimiter: bytes = b"/") -> list[bytes]:

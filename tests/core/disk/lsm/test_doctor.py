@@ -15,7 +15,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.recovery import MANIFEST, QUARANTINE_DIRECTORY
 from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
@@ -24,6 +23,8 @@ from garage_lite.core.lsm.doctor import LostRange, block_at
 from garage_lite.core.lsm.sstable import BLOCK_BYTES
 from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import OpenMode
+from tests.core.disk.lsm.crash_workloads import Step, histories, random_key, random_rows, workload
+from tests.core.disk.lsm.examination import LOG, NEW_ID, SEGMENT, copied, look, rows_of, truncate
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
     SMALL,
@@ -33,30 +34,14 @@ from tests.core.disk.lsm.metadata_world import (
     open_store,
     remove_redundancy,
 )
-from tests.core.disk.lsm.test_crash import Step, histories, random_key, random_rows, workload
-from tests.core.disk.lsm.test_faults import LOG, SEGMENT
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
-NEW_ID = b"n" * 16
 KEYS = [
     bytes((table, 0)) + b"key-%03dtail" % number
     for table in (SUFFIXED, 0x20)
     for number in range(150)
 ]
-
-
-def look(files: SimFiles, directory: str = DIRECTORY) -> tuple[ExaminedStore, Findings]:
-    findings = Findings()
-    return examine(files, directory, SMALL.suffix_bytes, NEW_ID, findings), findings
-
-
-def rows_of(found: ExaminedStore) -> Model:
-    rows: Model = {}
-    for keys, values in found.scan(b"", None):
-        assert keys == sorted(keys)
-        rows.update(zip(keys, values, strict=True))
-    return rows
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -122,10 +107,6 @@ def answers(files: SimFiles) -> Answers | None:
         return found
 
     return run(ask())
-
-
-def copied(files: SimFiles) -> SimFiles:
-    return files.crash(random.Random(0), 1.0)
 
 
 def check_repair(files: SimFiles) -> tuple[list[str], Findings]:
@@ -309,13 +290,6 @@ def test_everything_is_read_as_the_store_reads_it() -> None:
     assert findings.sound and rows_of(found) == run(stored())
     assert all(found.get(key) == rows_of(found).get(key) for key in KEYS[:20])
     found.close()
-
-
-def truncate(files: SimFiles, path: str, size: int) -> None:
-    file = files.open(path, OpenMode.UPDATE)
-    file.truncate(size)
-    file.sync()
-    file.close()
 
 
 @pytest.mark.parametrize("size", [100, PAGE_BYTES, 2 * PAGE_BYTES - 1])

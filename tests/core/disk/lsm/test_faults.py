@@ -19,6 +19,7 @@ from garage_lite.core.errors import (
     StorageFailed,
     Unavailable,
 )
+from tests.core.disk.lsm.examination import LOG, SEGMENT
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
     SMALL,
@@ -31,9 +32,6 @@ from tests.core.disk.lsm.metadata_world import (
 )
 from tests.sim.harness.files import PAGE_BYTES, SimFiles
 from tests.sim.harness.loop import run
-
-SEGMENT = "/segment-"
-LOG = "/log-"
 
 
 def some_rows(chance: random.Random) -> Rows:

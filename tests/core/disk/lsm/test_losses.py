@@ -11,9 +11,9 @@ import pytest
 
 from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.disk.lsm.store import RECORD_SEQUENCE_SECONDS
+from tests.core.disk.lsm.examination import copied, look, truncate
 from tests.core.disk.lsm.metadata_world import DIRECTORY, everything, open_store
-from tests.core.disk.lsm.test_doctor import copied, look, truncate
-from tests.core.disk.lsm.test_parity import DAMAGE, MODEL, OPTIONS, a_store, named
+from tests.core.disk.lsm.parity_store import DAMAGE, MODEL, OPTIONS, a_store, named
 from tests.sim.harness.files import PAGE_BYTES, SimFiles
 from tests.sim.harness.loop import run
 

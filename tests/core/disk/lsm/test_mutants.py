@@ -12,7 +12,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.lsm import wal
 from garage_lite.core.lsm.manifest import LsmManifest
 from garage_lite.core.ports import Buffer
-from tests.core.disk.lsm.test_crash import crash_states
+from tests.core.disk.lsm.crash_workloads import crash_states
 from tests.sim.harness.files import SimFile, SimFiles
 
 

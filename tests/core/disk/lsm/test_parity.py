@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import random
 from collections.abc import Awaitable, Callable
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -23,76 +21,27 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.system import SystemClock, SystemEntropy
+from tests.core.disk.lsm.examination import copied, look, rows_of
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
-    SMALL,
     Model,
     everything,
     open_store,
     remove_redundancy,
 )
-from tests.core.disk.lsm.test_doctor import copied, look, rows_of
+from tests.core.disk.lsm.parity_store import (
+    DAMAGE,
+    MODEL,
+    OPTIONS,
+    a_store,
+    content,
+    named,
+    overwrite,
+)
 from tests.sim.harness.files import PAGE_BYTES, SimFiles
 from tests.sim.harness.loop import run
 
-OPTIONS = replace(
-    SMALL, memtable_bytes=MIB, log_file_bytes=128 * KIB, sstable_rows_max=10**6, fan_in=4
-)
-MODEL: Model = {b"\x20\x00%05d" % n: random.Random(n).randbytes(8) for n in range(2500)}
 FIRST, SECOND = f"{DIRECTORY}/{MANIFEST}", f"{DIRECTORY}/{MANIFEST_COPY}"
-
-
-def content(files: SimFiles, path: str) -> bytes:
-    return bytes(files.disk.file(path).content)
-
-
-def overwrite(files: SimFiles, path: str, data: bytes) -> None:
-    if not files.exists(path):
-        files.do("create", path)
-    inode = files.disk.file(path)
-    inode.content, inode.durable = bytearray(data), bytearray(data)
-    inode.pending.clear()
-
-
-def named(files: SimFiles, prefix: str, directory: str = DIRECTORY) -> list[str]:
-    return [path for path in files.paths() if path.startswith(f"{directory}/{prefix}")]
-
-
-def _original() -> SimFiles:
-    async def write() -> None:
-        store = await open_store(files, OPTIONS)
-        await store.commit(list(MODEL.items()))
-        await store.flush()
-        await store.commit([next(iter(MODEL.items()))])
-        await store.close()
-
-    files = SimFiles()
-    run(write())
-    return files
-
-
-ORIGINAL = _original()
-
-
-def a_store() -> tuple[SimFiles, str, bytes]:
-    """Return a closed store, and the path and content of its only SSTable."""
-    files = copied(ORIGINAL)
-    (path,) = named(files, "segment-")
-    return files, path, content(files, path)
-
-
-def replace_page(files: SimFiles, path: str, at: int, make: Callable[[int], bytes]) -> None:
-    data = content(files, path)
-    length = len(data[at : at + PAGE_BYTES])
-    overwrite(files, path, data[:at] + make(length) + data[at + length :])
-
-
-DAMAGE: dict[str, Callable[[SimFiles, str, int], None]] = {
-    "bit": lambda files, path, at: files.rot(path, min(at + 77, files.file_size(path) - 1)),
-    "zeros": lambda files, path, at: replace_page(files, path, at, bytes),
-    "garbage": lambda files, path, at: replace_page(files, path, at, random.Random(at).randbytes),
-    "bad sector": lambda files, path, at: files.spoil(path, at),
-}
 
 
 async def assert_repaired(store: MetadataStore, files: SimFiles, path: str, good: bytes) -> None:

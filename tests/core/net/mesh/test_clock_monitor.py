@@ -22,7 +22,7 @@ from garage_lite.node import Platform, running_node
 from garage_lite.server.main import CLOCK_FLOOR_US, _checked_cluster, _monitored_clock
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import SECRET, MeshNode, full_mesh, nodes, until
-from tests.test_node import settings
+from tests.node_settings import settings
 
 DAY = 86_400_000_000
 

@@ -17,7 +17,7 @@ from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun, runs_of
 from garage_lite.core.table.read_merge import ReadResponse, merge_responses
-from tests.core.store.listing.test_service import (
+from tests.core.store.listing.model import (
     BUCKET,
     DELIMITERS,
     MODELS,

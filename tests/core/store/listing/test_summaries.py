@@ -39,7 +39,7 @@ from garage_lite.core.table.listing import chunks, summary
 from garage_lite.core.table.read_merge import merge_responses
 from garage_lite.core.table.specs import merge_rows
 from garage_lite.core.table.version_history import decode_versions
-from tests.core.store.listing.test_service import BUCKET, Model, version
+from tests.core.store.listing.model import BUCKET, Model, version
 
 NAMES = [folder + b"%d" % n for folder in (b"", b"a/", b"a/\x00", b"b/") for n in range(4)]
 START = in_bucket(Table.OBJECT, BUCKET)

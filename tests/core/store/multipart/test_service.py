@@ -27,7 +27,7 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum, ChecksumType, VersionKind
 from garage_lite.core.model.rowkeys import Table, VersionTimestamp, part_row
 from garage_lite.core.model.uploads import UploadPart
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteResult
 from garage_lite.core.store.multipart.listing import UploadListMarker
 from garage_lite.core.store.multipart.service import (
     CreateUploadRequest,
@@ -36,48 +36,10 @@ from garage_lite.core.store.multipart.service import (
 )
 from garage_lite.core.store.objects.checksums import new_digest
 from garage_lite.core.store.objects.requests import WriteCondition
-from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.table.schema import Update
-from tests.core.store.objects.test_sse_c import KEY, OTHER
+from tests.core.store.multipart.uploads import PARTS, WHOLE, complete, create, put_all, put_part
+from tests.core.store.objects.customer_keys import KEY, OTHER
 from tests.core.store.world import BLOCK, Bytes, World, pattern
-
-PARTS = {number: pattern(2 * BLOCK + 100 * number, seed=number) for number in (1, 2, 5, 7)}
-WHOLE = b"".join(PARTS.values())
-
-
-async def create(w: World, key: bytes = b"key", **more: object) -> VersionId:
-    request = CreateUploadRequest(w.bucket, key, "GK1", **more)  # type: ignore[arg-type]
-    upload_id, _ = await w.uploads.create(request)
-    return upload_id
-
-
-async def put_part(
-    w: World,
-    upload_id: VersionId,
-    number: int,
-    content: bytes | Bytes,
-    key: bytes = b"key",
-    customer_key: CustomerKey | None = None,
-) -> UploadPart:
-    body = Bytes(content) if isinstance(content, bytes) else content
-    return await w.uploads.put_part(
-        PartRequest(w.bucket, key, upload_id, number, body, customer_key)
-    )
-
-
-async def put_all(w: World, upload_id: VersionId) -> list[CompletedPart]:
-    claims = {}
-    for number in (7, 2, 1, 5):
-        part = await put_part(w, upload_id, number, PARTS[number])
-        claims[number] = CompletedPart(number, part.etag_text)
-    return [claims[number] for number in sorted(claims)]
-
-
-async def complete(
-    w: World, upload_id: VersionId, claims: list[CompletedPart], key: bytes = b"key", **more: object
-) -> CompleteResult:
-    request = CompleteRequest(w.bucket, key, upload_id, claims, **more)  # type: ignore[arg-type]
-    return await w.uploads.complete(request)
 
 
 async def test_parts_become_an_object(w: World) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 from pathlib import Path
 
@@ -22,16 +21,9 @@ from garage_lite.core.store.objects.sse_c import (
     new_encryption,
 )
 from garage_lite.system import SystemEntropy
+from tests.core.store.objects.customer_keys import ENCRYPTION, KEY, OTHER
 from tests.core.store.world import BLOCK, World, pattern
 
-
-def customer_key(byte: int) -> CustomerKey:
-    key = bytes([byte]) * 32
-    return CustomerKey.checked(key, base64.b64encode(hashlib.md5(key).digest()).decode())
-
-
-KEY, OTHER = customer_key(1), customer_key(2)
-ENCRYPTION = new_encryption(KEY, SystemEntropy())
 DATA = DataId(bytes(16))
 
 

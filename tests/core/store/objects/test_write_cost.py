@@ -18,7 +18,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table, block_ref_row
 from garage_lite.core.store.objects import writer
 from garage_lite.core.store.objects.requests import WriteCondition
-from tests.core.store.objects.test_sse_c import KEY
+from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, pattern
 
 CONTENT = pattern(BLOCK // 2)

@@ -28,7 +28,7 @@ from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.store.objects.writer import DataWriter, StoreOptions
 from garage_lite.core.table.schema import Update
-from tests.core.store.objects.test_sse_c import ENCRYPTION, KEY
+from tests.core.store.objects.customer_keys import ENCRYPTION, KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
 
 DATA = DataId(b"d" * 16)

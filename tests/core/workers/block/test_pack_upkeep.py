@@ -22,7 +22,7 @@ from garage_lite.core.workers.block.packs import PackWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner, WorkerState
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node
-from tests.core.workers.block.test_packs import (
+from tests.core.workers.block.packed_node import (
     CONTENTS,
     KEPT,
     check,

@@ -11,64 +11,38 @@ import pytest
 
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.errors import DamagedRow, StorageFailed
-from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.ids import DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import (
-    BlockEntry,
-    BlockRef,
     PartEntry,
     Pending,
     PendingState,
-    encode_page,
     encode_part_list,
 )
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table, VersionTimestamp, block_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
-from garage_lite.core.workers.runtime.runner import Worker, WorkerRunner, WorkerState
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.net.mesh.mesh_world import until
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, TurnedClock
+from tests.core.workers.table.sample_rows import (
+    BUCKET,
+    NODE,
+    block,
+    data_rows,
+    ident,
+    object_row,
+    to_the_end,
+)
 
-BUCKET = BucketId(bytes(range(1, 33)))
-NODE = NodeId(b"n" * 32)
 KEPT = {Table.COUNTER, Table.NODE, Table.RESYNC, Table.RESYNC_DUE}
-
-
-def block(number: int) -> BlockHash:
-    return BlockHash(number.to_bytes(32, "big"))
-
-
-def ident(number: int) -> VersionId:
-    return VersionId(number.to_bytes(16, "big"))
-
-
-def data_rows(data: DataId, blocks: list[BlockHash]) -> list[Change]:
-    changes: list[Change] = []
-    for at, name in enumerate(blocks):
-        page = rowkeys.page_row(BUCKET, data, end=10 * (at + 1))
-        changes.append(Update(page, encode_page([BlockEntry(10, name)])))
-        changes.append(Update(rowkeys.block_ref_row(name, data), BlockRef(BUCKET).encode()))
-    return changes
-
-
-def object_row(clock: int, kind: VersionKind, number: int) -> Update:
-    version = ObjectVersion(
-        VersionTimestamp(clock, 0, ident(number)), kind, 0, 10, supersedes=Supersedes.ALL
-    )
-    prefix = rowkeys.object_prefix(BUCKET, b"film")
-    return Update(rowkeys.object_row(prefix, version.timestamp), version.encode())
-
-
-async def to_the_end(worker: Worker) -> None:
-    while (await worker.work()).state is not WorkerState.IDLE:
-        pass
 
 
 async def left(world: TablesOnDisk) -> set[int]:

@@ -29,7 +29,7 @@ from tests.services.transfer.proxy import (
     s3_error,
     stall,
 )
-from tests.web.admin.test_openapi import CHECKER, of
+from tests.web.admin.checked_calls import CHECKER, of
 
 KEY_ID, SECRET = "GK" + "1" * 24, "5ec2e7" * 10 + "abcd"
 NAMES = (f"bucket-{number}" for number in itertools.count())

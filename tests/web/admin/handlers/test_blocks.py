@@ -20,10 +20,10 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.blocks_on_disk import named, noise
 from tests.core.store.world import Bytes
-from tests.sim.cases.test_conditional import BUCKET, run_on
+from tests.sim.cases.scripted import BUCKET, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.web.admin.conftest import HERE, Lone
-from tests.web.admin.handlers.test_objects import Content, put
+from tests.web.admin.handlers.objects import Content, put
 
 CONTENT = noise(1, 50_000)
 BLOCK = blake3(CONTENT).hexdigest()

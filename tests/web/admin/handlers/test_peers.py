@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, peer_json, status_for_peers
 from garage_lite.web.admin.health.probes import safety
@@ -17,17 +15,10 @@ from garage_lite.web.admin.openapi import document
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
-from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes
-from tests.core.net.unchecked_cluster import unchecked_cluster
+from tests.core.net.mesh.mesh_world import full_mesh, nodes
 from tests.web.admin.conftest import Lone, with_workers
+from tests.web.admin.handlers.peers import beside
 from tests.web.admin.schema_check import Checker
-
-
-def beside(lone: Lone, node: MeshNode) -> AdminContext:
-    """Return the single node's context, with the identity and mesh of `node`."""
-    facts = replace(lone.context.facts, node=node.id)
-    cluster = unchecked_cluster(node.id, Endpoints(), node.running)
-    return replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
 
 
 async def test_connect_and_status(lone: Lone, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,7 @@ from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.settings import permits
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
-from tests.web.admin.handlers.test_protection import OWN, policy, presets, put_policy, target
+from tests.web.admin.handlers.presets import OWN, policy, presets, put_policy, target
 
 
 def listed(value):

@@ -3,40 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import json
 
 import pytest
 
 from garage_lite.core.errors import InvalidArgument, QuorumNotReached
-from garage_lite.core.model.access.presets import format_prefix, parse_prefix, stored_text
-from garage_lite.core.store.access import BucketAccess
-
-OWN = {
-    "Effect": "Deny",
-    "Principal": "*",
-    "Action": "s3:ListBucket",
-    "Resource": "arn:aws:s3:::photos",
-    "Condition": {"NumericGreaterThan": {"s3:max-keys": 10}},
-}
-
-
-def policy(lone, name="photos"):
-    return json.loads(stored_text(lone.context.catalog.resolve(name)) or "null")
-
-
-async def put_policy(lone, document):
-    context = lone.context
-    access = BucketAccess(context.buckets, context.catalog, context.features.require_storable)
-    await access.set_policy(context.catalog.resolve("photos"), json.dumps(document).encode())
-
-
-async def target(lone, bucket=None):
-    key = await lone.do("CreateKey", {"name": "alice"})
-    return {"bucketId": bucket or await lone.bucket(), "accessKeyId": key["accessKeyId"]}
-
-
-def presets(bucket):
-    return [(each["access"], each["prefix"]) for each in bucket.get("presetKeys", [])]
+from garage_lite.core.model.access.presets import format_prefix, parse_prefix
+from tests.web.admin.handlers.presets import OWN, policy, presets, put_policy, target
 
 
 async def test_the_default_retention_is_set_kept_and_removed(lone):

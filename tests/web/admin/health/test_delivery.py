@@ -22,7 +22,7 @@ from garage_lite.web.admin.health.webhook import (
     _body,
 )
 from tests.web.admin.conftest import lone
-from tests.web.admin.health.test_alerts import LETTER, full, mail_server, webhook
+from tests.web.admin.health.receivers import LETTER, full, mail_server, webhook
 
 __all__ = ["lone"]
 

@@ -19,7 +19,7 @@ from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes, until
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone, lone, with_workers
-from tests.web.admin.handlers.test_objects import put
+from tests.web.admin.handlers.objects import put
 
 __all__ = ["lone"]
 

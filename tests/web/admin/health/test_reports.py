@@ -30,20 +30,14 @@ from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.net.mesh.mesh_world import nodes, until
 from tests.stored_blocks import Stored, stored_blocks
 from tests.web.admin.conftest import HERE, lone
-from tests.web.admin.handlers.test_objects import put
-from tests.web.admin.handlers.test_peers import beside
+from tests.web.admin.handlers.objects import put
+from tests.web.admin.handlers.peers import beside
+from tests.web.admin.health.layouts import lay_out
 
 __all__ = ["lone"]
 
 CONTENT = b"x" * 100_000
 BLOCK = BlockHash(blake3(CONTENT).digest())
-
-
-async def lay_out(lone, *zones):
-    ids = [HERE.hex(), "ab" * 32, "cd" * 32]
-    roles = [{"id": ids[n], "zone": z, "capacity": 10**9, "tags": []} for n, z in enumerate(zones)]
-    await lone.do("UpdateClusterLayout", {"roles": roles})
-    return await lone.do("ApplyClusterLayout", {"version": 1})
 
 
 async def verdicts(context):

@@ -21,7 +21,7 @@ from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from tests.core.net.mesh.mesh_world import nodes
 from tests.web.admin.conftest import Lone, lone
-from tests.web.admin.handlers.test_peers import beside
+from tests.web.admin.handlers.peers import beside
 
 __all__ = ["lone"]
 

@@ -12,8 +12,8 @@ from garage_lite.web.admin.health import probes
 from garage_lite.web.s3.protocol.responses import HttpResponse, attach_content
 from tests.core.net.mesh.mesh_world import until
 from tests.web.admin.conftest import HERE, lone
-from tests.web.admin.handlers.test_objects import put
-from tests.web.admin.health.test_reports import lay_out
+from tests.web.admin.handlers.objects import put
+from tests.web.admin.health.layouts import lay_out
 
 __all__ = ["lone"]
 

@@ -13,13 +13,11 @@ from garage_lite.core.model.access import actions
 from garage_lite.core.model.access.grants import Access, Grant, statements_of
 from garage_lite.core.model.buckets import Permission
 from tests.web.forms import post, signed_fields
-from tests.web.s3.auth.test_access_control import ARN, PUBLIC, World, allow, deny
-from tests.web.s3.auth.test_permissions import ON_BUCKET, REPAIRS, Matrix
+from tests.web.s3.auth.matrix import ON_BUCKET, REPAIRS, Matrix
+from tests.web.s3.auth.policies import ARN, PUBLIC, World, allow, deny
+from tests.web.s3.auth.sample_requests import CONTENT, ETAG, PARTS, TAGGED, copy_of
 from tests.web.world import request_bytes
 
-CONTENT = b"content"
-ETAG = '"9a0364b9e99bb480dd25e1f0284c8555"'
-TAGGED = {"x-amz-tagging": "use=open"}
 RETAINED = {
     "x-amz-object-lock-mode": "GOVERNANCE",
     "x-amz-object-lock-retain-until-date": "2100-01-01T00:00:00Z",
@@ -28,10 +26,6 @@ HELD = {"x-amz-object-lock-legal-hold": "ON"}
 BYPASS = {"x-amz-bypass-governance-retention": "true"}
 NO_TAGS = b"<Tagging><TagSet></TagSet></Tagging>"
 ONE_TAG = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
-
-
-def copy_of(source):
-    return {"x-amz-copy-source": source}
 
 
 def deletion(key, more=""):
@@ -163,10 +157,6 @@ class Case:
         return await w.as_guest(self.method, self.path, query, headers=headers, body=body)
 
 
-PARTS = (
-    f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{ETAG}</ETag></Part>"
-    "</CompleteMultipartUpload>"
-).encode()
 NEW_OBJECTS = [
     ("PutObject", "PUT", "", {}),
     ("PutObject", "FORM", "", {}),

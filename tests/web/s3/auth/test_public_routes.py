@@ -16,8 +16,8 @@ from garage_lite.core.store.share_links import ShareLink, ShareLinks, token_text
 from garage_lite.web.site.service import SiteContext, serve_sites
 from tests.core.layout.build import node
 from tests.web.forms import post, signed_fields
-from tests.web.s3.auth.test_access_control import PUBLIC, World, allow, deny
-from tests.web.s3.auth.test_implied_actions import CONTENT, ETAG, PARTS, TAGGED, copy_of
+from tests.web.s3.auth.policies import PUBLIC, World, allow, deny
+from tests.web.s3.auth.sample_requests import CONTENT, ETAG, PARTS, TAGGED, copy_of
 from tests.web.world import request_bytes, stop_listener
 
 

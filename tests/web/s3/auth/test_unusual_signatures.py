@@ -14,8 +14,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.web.s3.auth.sigv4 import EMPTY_PAYLOAD, SigningKeys, canonical_request, sign
-from tests.web.forms import old_signed_fields, signed_fields
-from tests.web.s3.handlers.test_post import post
+from tests.web.forms import old_signed_fields, post, signed_fields
 from tests.web.world import S3World, request_bytes
 
 UNSIGNED = "UNSIGNED-PAYLOAD"

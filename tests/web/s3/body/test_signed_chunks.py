@@ -15,7 +15,7 @@ import pytest_asyncio
 
 from garage_lite.web.s3.body.aws_chunked import ChunkedVariant
 from garage_lite.web.s3.body.chunk_signatures import ChunkSignatures
-from tests.web.s3.body.test_aws_chunked import encode
+from tests.web.s3.body.chunked import encode
 from tests.web.world import Answer, S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")

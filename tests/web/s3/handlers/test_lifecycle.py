@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from tests.web.forms import post, signed_fields
-from tests.web.s3.handlers.test_multipart import complete_xml
+from tests.web.s3.handlers.multipart import complete_xml
 from tests.web.world import Answer, S3World
 
 EXPIRE = "<Expiration><Days>3</Days></Expiration>"

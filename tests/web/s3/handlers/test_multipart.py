@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 
 from tests.core.store.world import pattern
+from tests.web.s3.handlers.multipart import begin, complete_xml, put_part
 from tests.web.world import Answer, S3World
 
 
@@ -22,19 +23,6 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
     async with S3World(tmp_path) as world:
         assert (await world.call("PUT", "/bucket")).status == 200
         yield world
-
-
-async def begin(w: S3World, **headers: str) -> str:
-    spelled = {name.replace("_", "-"): value for name, value in headers.items()}
-    answer = await w.call("POST", "/bucket/k", "uploads=", headers=spelled)
-    return answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
-
-
-async def put_part(w: S3World, upload: str, number: int, content: bytes) -> str:
-    query = f"partNumber={number}&uploadId={upload}"
-    answer = await w.call("PUT", "/bucket/k", query, body=content)
-    assert answer.status == 200
-    return answer.headers["etag"]
 
 
 @pytest.mark.parametrize(
@@ -61,14 +49,6 @@ async def test_no_step_takes_a_promise_that_is_not_kept(w: S3World, asked: dict[
     done = await w.call("POST", "/bucket/k", whole, body=complete_xml((1, etag)))
     assert done.status == 200
     assert (await w.call("GET", "/bucket/k")).body == b"content"
-
-
-def complete_xml(*parts: tuple[int, str]) -> bytes:
-    rows = "".join(
-        f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
-        for number, etag in parts
-    )
-    return f"<CompleteMultipartUpload>{rows}</CompleteMultipartUpload>".encode()
 
 
 async def complete(w: S3World, upload: str, body: bytes, **headers: str) -> Answer:

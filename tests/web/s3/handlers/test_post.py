@@ -7,20 +7,16 @@ import hashlib
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
 from garage_lite.web.s3.protocol.context import S3Context
 from tests.web.forms import BOUNDARY, form_body, old_signed_fields, post, signed_fields
+from tests.web.s3.handlers.post_forms import ALLOWED, KEY, send
 from tests.web.world import Answer, S3World, request_bytes
-
-ALLOWED = [{"bucket": "bucket"}, ["starts-with", "$key", "user/"]]
-KEY = {"key": "user/a"}
 
 
 @pytest_asyncio.fixture
@@ -28,20 +24,6 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
     async with S3World(tmp_path, root_domain=".s3.example") as world:
         await world.call("PUT", "/bucket")
         yield world
-
-
-async def send(
-    w: S3World,
-    fields: dict[str, str] | None = None,
-    conditions: list[Any] | None = None,
-    content: bytes | None = b"content",
-    key: AccessKey | None = None,
-    **more: Any,
-) -> Answer:
-    """Post a form whose policy allows `user/*` and has the additional `conditions`."""
-    fields = KEY | (fields or {})
-    signed = signed_fields(key or w.key, [*ALLOWED, *(conditions or [])])
-    return await post(w, fields | signed, content, **more)
 
 
 @pytest.mark.parametrize("size", [0, 1, 3000, 200_000, 3_000_000])

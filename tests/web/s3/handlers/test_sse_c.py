@@ -14,27 +14,21 @@ import pytest
 import pytest_asyncio
 
 from tests.core.store.world import pattern
-from tests.web.s3.handlers.test_multipart import complete_xml
+from tests.web.s3.handlers.sse_c import (
+    KEY,
+    NAME,
+    OTHER,
+    begin,
+    complete,
+    get,
+    put_part,
+    source_key,
+)
 from tests.web.world import Answer, S3World
 
-NAME = "server-side-encryption-customer-"
 ONE, TWO = pattern(3200, 1), pattern(2100, 2)
 
 
-def key(letter: bytes, start: str = "x-amz-") -> dict[str, str]:
-    secret = letter * 32
-    return {
-        f"{start}{NAME}algorithm": "AES256",
-        f"{start}{NAME}key": base64.b64encode(secret).decode(),
-        f"{start}{NAME}key-md5": base64.b64encode(md5(secret).digest()).decode(),
-    }
-
-
-def source_key(letter: bytes) -> dict[str, str]:
-    return key(letter, "x-amz-copy-source-")
-
-
-KEY, OTHER = key(b"k"), key(b"o")
 NONE: Mapping[str, str] = {}
 
 
@@ -45,31 +39,10 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-async def begin(w: S3World, headers: Mapping[str, str]) -> str:
-    answer = await w.call("POST", "/bucket/k", "uploads=", headers=headers)
-    return answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
-
-
-async def put_part(
-    w: S3World, upload: str, number: int, content: bytes | None, headers: Mapping[str, str]
-) -> Answer:
-    query = f"partNumber={number}&uploadId={upload}"
-    return await w.call("PUT", "/bucket/k", query, body=content, headers=headers)
-
-
-async def complete(w: S3World, upload: str, etags: list[str]) -> Answer:
-    body = complete_xml(*enumerate(etags, 1))
-    return await w.call("POST", "/bucket/k", f"uploadId={upload}", body=body)
-
-
 async def parts(w: S3World, upload: str) -> int:
     """Return the number of parts of an upload."""
     answer = await get(w, "k", NONE, f"uploadId={upload}")
     return len(list(answer.xml("ListPartsResult").all("Part")))
-
-
-async def get(w: S3World, name: str, headers: Mapping[str, str], part: str = "") -> Answer:
-    return await w.call("GET", f"/bucket/{name}", part, headers=headers)
 
 
 def check_encrypted(answer: Answer, sent: Mapping[str, str]) -> None:

@@ -12,8 +12,8 @@ from garage_lite.core.model.objects import Encryption
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.core.store.objects.sse_s3 import new_bucket_documents
 from tests.core.store.world import pattern
-from tests.web.s3.handlers.test_post import send
-from tests.web.s3.handlers.test_sse_c import KEY, begin, complete, get, put_part, source_key
+from tests.web.s3.handlers.post_forms import send
+from tests.web.s3.handlers.sse_c import KEY, begin, complete, get, put_part, source_key
 from tests.web.site.world import SiteWorld
 from tests.web.world import S3World
 

@@ -6,7 +6,7 @@ import re
 
 import pytest_asyncio
 
-from tests.web.s3.handlers.test_multipart import begin, complete_xml, put_part
+from tests.web.s3.handlers.multipart import begin, complete_xml, put_part
 from tests.web.world import S3World
 
 CLASS = "x-amz-storage-class"

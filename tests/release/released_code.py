@@ -1,0 +1,32 @@
+"""Extracts the source of a pinned release."""
+
+import io
+import os
+import shutil
+import subprocess
+import tarfile
+
+import pytest
+
+from tests.release.archives import RELEASES, extract
+from tests.release.nodes import ROOT
+
+
+def extract_release(commit, directory):
+    """Return a new subdirectory with the package of a release, taken from the git history."""
+    git = ["git", "-C", str(ROOT)]
+    give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
+    if shutil.which("git") is None:
+        give_up(f"git is needed to get the code of {commit}, and is not installed")
+    found = subprocess.run([*git, "cat-file", "-e", f"{commit}^{{commit}}"], capture_output=True)
+    if found.returncode:
+        give_up(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
+    data = subprocess.check_output([*git, "archive", commit, "garage_lite"])
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        extract(archive, directory / commit)
+    return directory / commit
+
+
+@pytest.fixture(params=RELEASES)
+def released_tree(request, tmp_path):
+    return extract_release(request.param, tmp_path)

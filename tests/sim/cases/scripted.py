@@ -1,0 +1,77 @@
+"""Runs a scripted case on a simulated cluster, and writes and reads its objects."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, TypeVar
+
+from garage_lite.core.crdt import Lww
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.table.schema import Update
+from garage_lite.node import Node
+from tests.core.store.world import Bytes
+from tests.sim.harness.cluster import Cluster
+from tests.sim.harness.loop import SimLoop
+from tests.sim.harness.network import Weather
+
+T = TypeVar("T")
+
+ROUND_TRIP = 0.2
+BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
+VERSIONED = Bucket(BucketId(bytes(32)), 0, versioning=Lww(1, int(Versioning.ENABLED)))
+ABSENT = WriteCondition(if_none_match="*")
+
+
+def run_on(test: Callable[[Cluster], Coroutine[Any, Any, None]], *, seed: int = 7) -> None:
+    loop = SimLoop(seed)
+
+    async def main() -> None:
+        weather = Weather(delay=ROUND_TRIP / 2, jitter=0)
+        cluster = Cluster(loop, seed, weather=weather, block_bytes=1 << 20)
+        await cluster.start()
+        rows = [
+            Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
+            for bucket in (BUCKET, VERSIONED)
+        ]
+        await cluster.nodes[0].run(lambda node: node.tables.write(rows))
+        await asyncio.sleep(2)
+        await test(cluster)
+        cluster.thaw()
+        for node in cluster.nodes:
+            await node.stop()
+
+    asyncio.set_event_loop(loop)
+    try:
+        loop.run_until_complete(main())
+    finally:
+        asyncio.set_event_loop(None)
+        loop.close()
+
+
+async def at(cluster: Cluster, number: int, work: Callable[[Node], Awaitable[T]]) -> T:
+    return await cluster.nodes[number].run(work)
+
+
+async def put(
+    cluster: Cluster,
+    number: int,
+    content: bytes,
+    condition: WriteCondition | None = ABSENT,
+    bucket: Bucket = BUCKET,
+) -> ObjectVersion:
+    request = PutRequest(bucket, b"key", Bytes(content, chunk=256 * 1024), guard=condition)
+    return await at(cluster, number, lambda node: node.objects.put(request))
+
+
+async def get(cluster: Cluster, number: int, bucket: Bucket = BUCKET) -> bytes:
+    async def read(node: Node) -> bytes:
+        version = await node.objects.head(bucket.id, b"key")
+        stream = await node.objects.read(bucket.id, version, 0, version.size)
+        return b"".join([piece async for piece in stream])
+
+    return await at(cluster, number, read)

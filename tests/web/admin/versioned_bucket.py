@@ -1,0 +1,67 @@
+"""A versioned bucket with a history, on the node that the admin tests use."""
+
+from __future__ import annotations
+
+import asyncio
+
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.web.admin.protocol.fields import format_date
+from tests.web.admin.checked_calls import Answers
+from tests.web.admin.handlers.objects import Content
+
+
+class Versioned:
+    """A versioned bucket. Responses are checked against the OpenAPI document."""
+
+    def __init__(self, lone, bucket):
+        self.lone, self.hex, self.id = lone, bucket, BucketId(bytes.fromhex(bucket))
+        self.do = Answers(lone).do
+        self.listing = Listing(lone.context.storage.tables)
+
+    @property
+    def row(self):
+        return self.lone.context.catalog.bucket_by_id(self.id)
+
+    def moment(self, then_ms=1000):
+        """Return a time between all earlier and all later writes."""
+        self.lone.disk.clock.us += 1_000_000
+        now = format_date(self.lone.context.clock.now_ms())
+        self.lone.disk.clock.us += then_ms * 1000
+        return now
+
+    async def put(self, key, content, headers=(), tags=(), secret: CustomerKey | None = None):
+        attributes = initial_attributes(from_document(tags))
+        request = PutRequest(self.row, key, Content(content), headers, secret, None, attributes)
+        await self.lone.objects.put(request)
+
+    async def delete(self, key):
+        await self.lone.objects.delete(self.row, key)
+
+    async def state(self):
+        found = {}
+        for entry in (await self.listing.objects(self.id)).entries:
+            version = await self.lone.objects.head(self.id, entry.key)
+            stream = await self.lone.objects.read(self.id, version, 0, version.size)
+            content = b"".join([chunk async for chunk in stream])
+            found[entry.key] = content, version.meta.headers, from_attributes(version.attributes)
+        return found
+
+    async def versions(self):
+        return {(e.key, e.version_id) for e in (await self.listing.versions(self.id)).entries}
+
+    async def start(self, to, **more):
+        return await self.do("RestoreBucket", {"bucketId": self.hex, "to": to, **more})
+
+    async def ended(self, job):
+        while job["state"] == "running":
+            await asyncio.sleep(0.001)
+            jobs = await self.do("ListBucketRestores", {"bucketId": self.hex})
+            (job,) = (each for each in jobs if each["id"] == job["id"])
+        return job
+
+    async def restore(self, to, confirm=True, **more):
+        return await self.ended(await self.start(to, confirm=confirm, **more))
