@@ -81,6 +81,8 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "multiprocessing": (),
     "os": (
         "services.backup.host",
+        "services.export.folder",
+        "services.export.tree",
         "privileged.commands",
         "config",
         "core.disk.fs.files",
