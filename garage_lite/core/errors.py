@@ -32,14 +32,18 @@ from __future__ import annotations
 
 
 class GarageLiteError(Exception):
-    """Root. `message` is one plain sentence fit for the person who asked."""
+    """Root. `message` is one plain sentence fit for the person who asked.
+
+    Give a new error a message from `core.text.coded`, so that it can be translated.
+    """
 
     def __init__(self, message: str = "") -> None:
         super().__init__(message or (type(self).__doc__ or type(self).__name__).strip())
 
     @property
     def message(self) -> str:
-        return str(self.args[0])
+        text = self.args[0]
+        return text if isinstance(text, str) else str(text)  # str() would drop a message's code
 
 
 class CallerError(GarageLiteError):

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from garage_lite.web.server_messages import translate_message
+from garage_lite.web.server_messages import translated_values
 
 LANGUAGES: Final = {"en": "English", "fr": "Français"}
 LANGUAGE_COOKIE: Final = "gl_lang"
@@ -39,8 +39,7 @@ def translate(language: str, key: str, **values: object) -> str:
     known = texts(language)
     if f"{key}.other" in known:
         key += ".one" if is_singular(language, values["n"]) else ".other"
-    for name in values.keys() & {"reason", "why"}:
-        values[name] = translate_message(language, str(values[name]))
+    values = translated_values(language, values)
     return re.sub(r"\{(\w+)\}", lambda match: str(values[match[1]]), known[key])
 
 

@@ -1,21 +1,26 @@
 """Translates the server's English messages, such as errors, for display.
 
-The APIs, logs and stored reports keep their English text. A catalog in locales/server/ maps each
-message to its translation, both without the final period. `{}` stands for a value. Where the
-translation has `{*}` instead, the value is itself a message and is translated too. `{1}` accepts
-only a single word. Text that the catalog does not know stays English, so that a cause is never
-hidden.
+The APIs, logs and stored reports keep their English text. A message with a code
+(core/text/coded.py) is translated from locales/server/LANGUAGE-codes.json, whatever its wording.
 
-The console's static/server-messages.js applies the same catalog by the same rules.
+Other messages are matched by their wording. LANGUAGE.json maps each of them to its translation,
+both without the final period. `{}` stands for a value. Where the translation has `{*}` instead, the
+value is itself a message and is translated too. `{1}` accepts only a single word. Text that the
+catalog does not know stays English, so that a cause is never hidden.
+
+The console's static/server-messages.js applies the same catalogs by the same rules.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import Final
+
+from garage_lite.core.text.coded import CodedText
 
 DIRECTORY: Final = Path(__file__).parent / "locales" / "server"
 CHARACTERS_MAX: Final = 1500
@@ -38,8 +43,28 @@ def catalog(language: str) -> dict[str, str]:
     return dict(sorted(found.items(), key=lambda entry: -len(entry[0].replace("{}", ""))))
 
 
+@cache
+def coded_catalog(language: str) -> dict[str, str]:
+    """Return the translations by code."""
+    path = DIRECTORY / f"{language}-codes.json"
+    return {} if language == "en" else dict(json.loads(path.read_text("utf-8")))
+
+
+def translated_values(language: str, values: Mapping[str, object]) -> dict[str, object]:
+    """Translate those of a text's values that are messages themselves."""
+    return {
+        name: translate_message(language, value if isinstance(value, str) else str(value))
+        if name in ("reason", "why")
+        else value
+        for name, value in values.items()
+    }
+
+
 def translate_message(language: str, message: str) -> str:
     """Return `message` in `language`, with quotation marks in place of backticks."""
+    if isinstance(message, CodedText) and message.code in coded_catalog(language):
+        text = _COMMAND.sub(_QUOTES[language], coded_catalog(language)[message.code])
+        return text.format_map(translated_values(language, message.values))
     if language != "en" and len(message) <= CHARACTERS_MAX:
         message = _translate(catalog(language), message)
     return _COMMAND.sub(_QUOTES[language], message)

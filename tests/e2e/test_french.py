@@ -32,6 +32,15 @@ def test_messages_and_sizes_are_formatted(french_page):
     assert found == [*EXAMPLES.values(), "0 octet", "1 octet", "2 octets", "1,5 ko"]
 
 
+def test_an_error_is_translated_by_its_code(french_page, watched):
+    watched[1].tolerated = ["404 (Not Found)"]
+    script = """async () => {
+      const { request } = await import("/static/api.js");
+      return request("/api/sessions/none", { method: "DELETE" }).catch((error) => error.text);
+    }"""
+    assert french_page.evaluate(script) == "Cette session n’existe pas."
+
+
 def test_the_end_of_a_retention_is_formatted(french_page):
     locked = "Access Denied because the version is protected by Object Lock in compliance mode"
     script = 'async (text) => (await import("/static/texts.js")).serverText(text)'

@@ -6,5 +6,6 @@ standard library.
     normalize   encodings, invisible characters, typographic punctuation and mail quoting
     documents   TOML and JSON that an editor or a web page has altered
     card        garage-lite.toml on the memory card
+    coded       messages with a code and values, for translation
     plurals     a count with its noun
 """

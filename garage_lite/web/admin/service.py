@@ -242,8 +242,7 @@ class AdminEndpoint:
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:
         details = {
-            "code": error.code,
-            "message": error.message,
+            **error.as_json(),
             "region": self._context.facts.region,
             "path": request.path,
         }

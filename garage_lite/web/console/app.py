@@ -191,7 +191,7 @@ def _error_response(error: AdminError, ctx: RequestContext) -> web.StreamRespons
 
 
 def _json_error(error: AdminError, request: web.BaseRequest) -> web.Response:
-    response = as_json({"code": error.code, "message": error.message}, error.status)
+    response = as_json(error.as_json(), error.status)
     if isinstance(error, WrongMethod):
         response.headers["Allow"] = error.method
     return response

@@ -6,9 +6,10 @@ code, a message and a status regardless of the transport.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.core import errors as core
+from garage_lite.core.text.coded import CodedText
 
 STATUS: Final[dict[str, int]] = {
     "AccessDenied": 403,
@@ -65,6 +66,10 @@ class AdminError(Exception):
     @property
     def status(self) -> int:
         return STATUS[self.code]
+
+    def as_json(self) -> dict[str, Any]:
+        extra = self.message.as_json() if isinstance(self.message, CodedText) else {}
+        return {"code": self.code, "message": self.message, **extra}
 
     @property
     def line(self) -> str:

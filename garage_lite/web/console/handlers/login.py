@@ -17,6 +17,7 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX
@@ -163,7 +164,7 @@ async def end_session(ctx: RequestContext) -> web.StreamResponse:
             if session.id != ctx.session.id:
                 await account.end_session(session.id)
     elif not await account.end_session(ctx.path_params["id"]):
-        raise AdminError("NoSuchKey", "There is no such session.")
+        raise AdminError("NoSuchKey", coded("login.no_session", "There is no such session."))
     return as_json({})
 
 

@@ -19,6 +19,7 @@ from aiohttp import web
 from garage_lite import __version__
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.core.text.coded import coded
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
 from garage_lite.updates.install import UpdateDownload
@@ -180,7 +181,9 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 async def upload(ctx: RequestContext) -> web.StreamResponse:
     method = update_method(ctx.console)
     if ctx.console.update_lock.locked():
-        raise AdminError("OperationAborted", "Another update is being uploaded.")
+        raise AdminError(
+            "OperationAborted", coded("update.busy", "Another update is being uploaded.")
+        )
     async with ctx.console.update_lock:
         ctx.console.verified_version = ""
         head = await _receive(ctx, method)
@@ -219,7 +222,7 @@ async def _read(ctx: RequestContext) -> bytes:
         async with asyncio.timeout(IDLE_SECONDS_MAX):
             return await ctx.request.content.readany()
     except TimeoutError as error:
-        raise bad_request("the upload was interrupted") from error
+        raise bad_request(coded("update.interrupted", "the upload was interrupted")) from error
 
 
 async def install(ctx: RequestContext) -> web.StreamResponse:
@@ -229,7 +232,7 @@ async def install(ctx: RequestContext) -> web.StreamResponse:
     await login.require_password(ctx, str(fields.get("password", "")))
     version = fields.get("version")
     if not version or version != console.verified_version or console.update_lock.locked():
-        raise bad_request("that version was not uploaded")
+        raise bad_request(coded("update.not_uploaded", "that version was not uploaded"))
     console.verified_version = ""
     await update_method(console).install(str(version))
     return as_json({})

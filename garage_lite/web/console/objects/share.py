@@ -15,6 +15,7 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import from_attributes
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
@@ -67,7 +68,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
         name for name, target in access_key.local_aliases.items() if target == bucket.id.hex()
     ]
     if not names:
-        raise bad_request("the bucket has no alias that a link could use")
+        raise bad_request(coded("share.no_alias", "the bucket has no alias that a link could use"))
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"
     now_s = ctx.node.s3.clock.now_us() // 1_000_000
     region = ctx.node.s3.settings.region

@@ -23,6 +23,7 @@ from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.updates.package import StagedPackage
@@ -215,9 +216,17 @@ class RequestContext:
                 while chunk := await self.request.content.readany():
                     body += chunk
                     if len(body) > BODY_BYTES_MAX:
-                        raise bad_request(f"the body is longer than {BODY_BYTES_MAX} bytes")
+                        raise bad_request(
+                            coded(
+                                "request.too_long",
+                                "the body is longer than {bytes} bytes",
+                                bytes=BODY_BYTES_MAX,
+                            )
+                        )
         except TimeoutError as error:
-            raise bad_request("the body did not arrive in time") from error
+            raise bad_request(
+                coded("request.too_slow", "the body did not arrive in time")
+            ) from error
         return bytes(body)
 
     async def json(self) -> dict[str, Any]:

@@ -7,13 +7,15 @@ import { useCallback, useEffect, useRef, useState } from "./view.js";
 
 /** A request that was rejected or got no response. `code` is for programs, `text` for users. */
 export class ApiError extends Error {
-  constructor(status, code, message) {
+  constructor(status, code, message, coded) {
     super(message);
     this.status = status;
     this.code = code;
+    this.coded = coded;
   }
 
   get text() {
+    if (this.coded?.messageCode) return serverText(this.message, this.coded);
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : serverText(this.message);
@@ -62,7 +64,7 @@ export function responseError(status, text) {
   } catch {
     // The response came from a proxy, so only its status is usable.
   }
-  return new ApiError(status, details.code ?? `Status${status}`, details.message ?? t("error.status", { n: status }));
+  return new ApiError(status, details.code ?? `Status${status}`, details.message ?? t("error.status", { n: status }), details);
 }
 
 function goToLogin() {

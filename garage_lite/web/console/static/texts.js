@@ -44,13 +44,15 @@ export async function loadPanelTexts() {
 }
 
 let translateMessage = null;
+let codedTexts = {};
 
 /** Load the translations that `serverText` uses. If that fails, messages stay English for now. */
 export async function loadServerTexts() {
   if (language === "en" || translateMessage) return;
   try {
     const [{ translator }, catalog] = await Promise.all([import("./server-messages.js"), fetchTexts(`${language}-server`)]);
-    translateMessage = translator(catalog);
+    translateMessage = translator(catalog.patterns);
+    codedTexts = catalog.codes;
   } catch (error) {
     console.warn(error);
   }
@@ -59,8 +61,11 @@ export async function loadServerTexts() {
 const QUOTES = { en: "“$1”", fr: "«\u00a0$1\u00a0»" };
 const END_TIME = /( until | jusqu’au )(\d{4}-\d\d-\d\dT[\d:.]+Z)/g;
 
-/** Return a message of the server, such as an error, in the user's language and time zone. */
-export const serverText = (message) => (translateMessage?.(message) ?? message)
+/**
+ * Return a message of the server, such as an error, in the user's language and time zone. `coded`
+ * holds its `messageCode` and `values`, if it has them.
+ */
+export const serverText = (message, coded) => (Object.hasOwn(codedTexts, coded?.messageCode) ? fill(codedTexts[coded.messageCode], coded.values) : translateMessage?.(message) ?? message)
   .replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language])
   .replace(END_TIME, (whole, until, time) => (Number.isNaN(Date.parse(time)) ? whole : until + dateTime(time)));
 
@@ -78,6 +83,10 @@ export function t(key, values = {}) {
   const form = Object.hasOwn(texts, `${key}.other`) ? pluralKey(key, values.n) : key;
   const text = texts[form];
   if (text === undefined) throw new Error(`there is no text ${key}`);
+  return fill(text, values);
+}
+
+function fill(text, values) {
   return text.replace(/\{(\w+)\}/g, (whole, name) => {
     const value = values[name];
     if (value === undefined) return whole;

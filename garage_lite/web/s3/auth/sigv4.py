@@ -159,16 +159,7 @@ def iso_time(seconds: int) -> str:
 def canonical_request(
     method: str, path: str, query: str, headers: Headers, signed_headers: str, payload: str
 ) -> str:
-    """Return the canonical request, whose hash is signed. `path` is raw and `query` is canonical.
-
-    A signed header that is missing counts as empty.
-    """
-    return _canonical_text(method, canonical_path(path), query, headers, signed_headers, payload)
-
-
-def _canonical_text(
-    method: str, path: str, query: str, headers: Headers, signed_headers: str, payload: str
-) -> str:
+    """Return the text whose hash is signed. A signed header that is missing counts as empty."""
     names, form = _canonical_headers(signed_headers)
     try:
         lines = form % tuple(map(headers.__getitem__, names))
@@ -286,12 +277,12 @@ class Verifier:
             raw_path = quote_from_bytes(raw_path.encode("utf-8", "surrogateescape"), safe="/-_.~")
         payload = payloads[0]
         parts = (method, canonical_path(raw_path), query, headers, signed_headers, payload)
-        valid = _matches(signing_key, claim, _canonical_text(*parts), signature)
+        valid = _matches(signing_key, claim, canonical_request(*parts), signature)
         signer = require_key(key, key_id)
         if not valid:
             received = SignedParts(*parts)
             for other in alternatives(received, raw_path, payloads, parameters):
-                if _matches(signing_key, claim, _canonical_text(*other), signature):
+                if _matches(signing_key, claim, canonical_request(*other), signature):
                     payload = other.payload
                     break
             else:
@@ -312,8 +303,11 @@ def _mismatch(claim: _Claim, received: SignedParts) -> S3Error:
     return mismatch(
         claim.access_key_id,
         likely_cause(received.headers, received.signed_headers.lower().split(";")),
-        ("StringToSign", _string_to_sign(claim.timestamp, claim.scope, _canonical_text(*received))),
-        ("CanonicalRequest", _canonical_text(*public)),
+        (
+            "StringToSign",
+            _string_to_sign(claim.timestamp, claim.scope, canonical_request(*received)),
+        ),
+        ("CanonicalRequest", canonical_request(*public)),
     )
 
 

@@ -193,7 +193,9 @@ def signed_headers(
     )
     path, _, query = target.partition("?")
     arrived = join_headers(headers.items())
-    canonical = canonical_request(method, path, canonical_query(query), arrived, names, payload)
+    canonical = canonical_request(
+        method, canonical_path(path), canonical_query(query), arrived, names, payload
+    )
     scope = f"{moment[:8]}/{region}/s3/aws4_request"
     key = SigningKeys().get(KEY.secret, moment[:8], region)
     headers["Authorization"] = authorization(

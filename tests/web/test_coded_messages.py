@@ -1,0 +1,51 @@
+"""Tests messages that are translated by their code."""
+
+import ast
+import re
+from pathlib import Path
+
+import garage_lite
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.protocol.errors import as_admin_error
+from garage_lite.web.i18n import translate
+from garage_lite.web.server_messages import coded_catalog, translate_message
+
+REWORDED = coded("request.too_long", "Any wording, with {bytes}.", bytes="{x} $& \\1")
+
+
+def placeholders(text):
+    return set(re.findall(r"\{(\w+)\}", text))
+
+
+def test_every_code_has_a_translation_with_the_same_values():
+    found = set()
+    for path in Path(garage_lite.__file__).parent.rglob("*.py"):
+        text = path.read_text(encoding="utf-8")
+        for node in ast.walk(ast.parse(text)) if "import coded" in text else ():
+            if isinstance(node, ast.Call) and ast.unparse(node.func) == "coded":
+                code, english = map(ast.literal_eval, node.args)
+                values = {keyword.arg for keyword in node.keywords}
+                assert placeholders(english) == placeholders(coded_catalog("fr")[code]) == values
+                found.add(code)
+    assert found == coded_catalog("fr").keys()
+
+
+def test_the_wording_does_not_matter_and_values_stay_text():
+    assert translate_message("en", REWORDED) == "Any wording, with {x} $& \\1."
+    assert translate_message("fr", REWORDED) == "La requête dépasse {x} $& \\1 octets"
+    assert "La requête dépasse" in translate("fr", "place.failed", why=REWORDED)
+
+
+def test_an_unknown_code_stays_english():
+    assert translate_message("fr", coded("of.a.newer.node", "A new cause.")) == "A new cause."
+
+
+def test_an_error_of_the_core_keeps_its_code_in_the_admin_api():
+    assert as_admin_error(InvalidArgument(REWORDED)).as_json() == {
+        "code": "InvalidRequest",
+        "message": REWORDED,
+        "messageCode": "request.too_long",
+        "values": {"bytes": "{x} $& \\1"},
+    }
+    assert as_admin_error(InvalidArgument("Plain.")).as_json().keys() == {"code", "message"}
