@@ -202,7 +202,7 @@ class PublicPorts:
 
         s3 = self._services.s3
         router = HostRouter(
-            self._hosts, *self._new_services(), s3.clock, s3.entropy, s3.log_event, s3.log_requests
+            self._hosts, *self._new_services(), s3.clock, s3.entropy, self._node.config.log_requests
         )
         server, console = HttpServer(router), bounded_server(serve_console)
         server.after_handshake = server_for

@@ -23,7 +23,6 @@ from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.loop_lag import LoopLag
 from garage_lite.core.workers.registry import Workers
-from garage_lite.logs import batching_handler
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context, import_loader
 from garage_lite.server.mirrors import mirror_loader
@@ -47,13 +46,13 @@ from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import AttachedNode
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.http.middleware import Service, TracedService
-from garage_lite.web.http.server import HttpListener
+from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.k2v.context import K2vContext
-from garage_lite.web.k2v.service import serve_k2v
+from garage_lite.web.k2v.service import K2vService
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
-from garage_lite.web.s3.service import S3Service, serve_s3
-from garage_lite.web.site.service import SiteContext, SiteService, serve_sites
+from garage_lite.web.s3.service import S3Service
+from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteContext, SiteService
 
 if TYPE_CHECKING:
     from garage_lite.services.certificates.service import HttpsService
@@ -150,32 +149,33 @@ async def _open_client_listeners(
     config = node.config
     listeners: list[HttpListener | HttpsFeature] = [https]
     stop.push_async_callback(drain_concurrently, listeners, node.workers)
-    if config.s3_api.api_bind_addr is not None:
-        s3_server = await serve_s3(
-            _s3_context(node, admin),
-            [str(config.s3_api.api_bind_addr)],
-            certificate=certificates.get("s3_api"),
+
+    async def serve(
+        service: Service, section: str, name: str, address: object, unix_mode: int | None = None
+    ) -> None:
+        listener = await open_listener(
+            service,
+            [str(address)],
+            node.platform.clock,
+            node.platform.entropy,
+            log_requests=config.log_requests,
+            unix_mode=unix_mode,
+            certificate=certificates.get(section),
         )
-        listeners.append(s3_server)
-        _instrument(s3_server, "api_s3", measured, spans)
-        log.info("S3 API listens on %s", config.s3_api.api_bind_addr)
+        listeners.append(listener)
+        _instrument(listener, name, measured, spans)
+
+    if (address := config.s3_api.api_bind_addr) is not None:
+        await serve(S3Service(_s3_context(node, admin)), "s3_api", "api_s3", address)
+        log.info("S3 API listens on %s", address)
     if config.s3_web is not None:
-        site_listener = await serve_sites(
-            _site_context(node),
-            [str(config.s3_web.bind_addr)],
-            certificate=certificates.get("s3_web"),
-        )
-        listeners.append(site_listener)
-        _instrument(site_listener, "web", measured, spans)
-        log.info("Websites are served on %s", config.s3_web.bind_addr)
+        address = config.s3_web.bind_addr
+        await serve(SiteService(_site_context(node)), "s3_web", "web", address, UNIX_SOCKET_MODE)
+        log.info("Websites are served on %s", address)
     if config.k2v_api is not None:
-        k2v_listener = await serve_k2v(
-            _k2v_context(node),
-            [str(config.k2v_api.api_bind_addr)],
-            certificate=certificates.get("k2v_api"),
+        await serve(
+            K2vService(_k2v_context(node)), "k2v_api", "api_k2v", config.k2v_api.api_bind_addr
         )
-        listeners.append(k2v_listener)
-        _instrument(k2v_listener, "api_k2v", measured, spans)
         stop.callback(node.k2v.end_polls)
         log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
 
@@ -287,7 +287,6 @@ def _console_addresses(config: Config) -> list[tuple[str, str]]:
 
 
 def _site_context(node: Node) -> SiteContext:
-    handler = batching_handler()
     return SiteContext(
         catalog=node.catalog,
         objects=node.objects,
@@ -297,14 +296,11 @@ def _site_context(node: Node) -> SiteContext:
         trusted_proxies=node.config.trusted_proxies,
         host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
         has_layout=lambda: node.layout.ready,
-        log_event=handler.event if handler is not None else None,
-        log_requests=node.config.log_requests,
     )
 
 
 def _s3_context(node: Node, admin: AdminContext) -> S3Context:
     s3 = node.config.s3_api
-    handler = batching_handler()
     return S3Context(
         catalog=node.catalog,
         require_feature=node.features.require_storable,
@@ -329,13 +325,10 @@ def _s3_context(node: Node, admin: AdminContext) -> S3Context:
         calendar=node.lifecycle.calendar,
         is_ready=lambda: health(admin).status != "unavailable",
         has_layout=lambda: node.layout.ready,
-        log_event=handler.event if handler is not None else None,
-        log_requests=node.config.log_requests,
     )
 
 
 def _k2v_context(node: Node) -> K2vContext:
-    handler = batching_handler()
     return K2vContext(
         catalog=node.catalog,
         k2v=node.k2v,
@@ -344,8 +337,6 @@ def _k2v_context(node: Node) -> K2vContext:
         region=node.config.s3_api.s3_region,
         strict_region=node.config.s3_api.strict_region,
         has_layout=lambda: node.layout.ready,
-        log_event=handler.event if handler is not None else None,
-        log_requests=node.config.log_requests,
     )
 
 

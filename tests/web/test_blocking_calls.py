@@ -33,8 +33,9 @@ from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy, pause
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
-from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.s3.service import S3Service
 from tests.core.store.world import pattern
+from tests.web.listener import listen
 
 ALLOWED: Final = {
     # Reading an uncached row takes a few KiB of an SSTable, usually from the page cache.
@@ -181,7 +182,7 @@ async def watched_node(directory: Path) -> AsyncIterator[tuple[Node, Any]]:
         await node.layout.use_single_node(MIB)
         key = await node.keys.create("client")
         await node.keys.allow_create_bucket(key.id, True)
-        server = await serve_s3(s3_context(node), ["127.0.0.1:0"])
+        server = await listen(S3Service(s3_context(node)), ["127.0.0.1:0"])
         client = client_of(server.ports[0], key)
         try:
             yield node, client

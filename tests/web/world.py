@@ -32,10 +32,11 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.xml import Element, parse
-from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.s3.service import S3Service
 from tests.core.store.world import OPTIONS, TestClock, World
 from tests.core.tables_on_disk import no_k2v_items
 from tests.sigv4 import UNSIGNED, Signer
+from tests.web.listener import listen
 
 REGION = "garage"
 
@@ -134,11 +135,13 @@ class S3World(World):
         *,
         root_domain: str | None = None,
         wrap: Callable[[S3Context], S3Context] = lambda context: context,
+        log_requests: bool = True,
     ) -> None:
         super().__init__(directory, options)
         self.clock = OffsetClock()
         self._root_domain = root_domain
         self._wrap = wrap
+        self._log_requests = log_requests
 
     async def __aenter__(self) -> Self:
         await super().__aenter__()
@@ -161,7 +164,9 @@ class S3World(World):
                 S3Settings(REGION, self._root_domain),
             )
         )
-        self.server = await serve_s3(self.context, ["127.0.0.1:0"])
+        self.server = await listen(
+            S3Service(self.context), ["127.0.0.1:0"], log_requests=self._log_requests
+        )
         self.port = self.server.ports[0]
         self._wire: Wire | None = None
         return self

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from typing import Final
 
 from garage_lite.core.errors import BadRequest, NoSuchBucket
@@ -81,12 +80,11 @@ class HostRouter(Endpoint):
         sites: Service,
         clock: Clock,
         entropy: Entropy,
-        log_event: Callable[..., None] | None,
         log_requests: bool,
     ) -> None:
-        super().__init__(s3, clock, entropy, log_event, log_requests)
+        super().__init__(s3, clock, entropy, log_requests)
         self.hosts = hosts
-        self.sites = Endpoint(sites, clock, entropy, log_event, log_requests)
+        self.sites = Endpoint(sites, clock, entropy, log_requests)
 
     async def serve(self, exchange: HttpExchange) -> SentResponse:
         if self.hosts.is_for_s3(exchange):

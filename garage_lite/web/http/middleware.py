@@ -19,6 +19,7 @@ from garage_lite.core.limits import HEADER_BYTES_MAX
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
+from garage_lite.logs import batching_handler
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import HttpExchange, SentResponse
 from garage_lite.web.http.response import HttpResponse, send, send_rest
@@ -75,21 +76,16 @@ class Endpoint:
         service: Service,
         clock: Clock,
         entropy: Entropy,
-        log_event: Callable[..., None] | None = None,
         log_requests: bool = True,
     ) -> None:
-        """`log_event` is a cheaper alternative to the logging module for the request log.
-
-        It is called with the time in microseconds, a logger name, a function that formats the
-        message, and that function's arguments. Without `log_requests`, only failed requests get a
-        line.
-        """
+        """Without `log_requests`, only failed requests get a line in the log."""
         self.service = service
         self.draining = False
         """Once set, every response closes its connection."""
         self.in_flight = 0
         self._clock = clock
-        self._log_event = log_event or _log_event
+        handler = batching_handler()
+        self._log_event = _log_event if handler is None else handler.event
         self._log_requests = log_requests
         self._idle: asyncio.Event | None = None
         self._requests = int.from_bytes(entropy.token(8))

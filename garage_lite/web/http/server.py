@@ -172,10 +172,9 @@ async def _close(listener: asyncio.Server) -> None:
 async def open_listener(
     service: Service,
     addresses: Sequence[str],
-    *,
     clock: Clock,
     entropy: Entropy,
-    log_event: Callable[..., None] | None = None,
+    *,
     log_requests: bool = True,
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
@@ -184,11 +183,11 @@ async def open_listener(
 
     An address is `host:port`, `[v6]:port` (`[::]` includes IPv4) or the path of a Unix socket,
     which gets the mode `unix_mode`. With a `certificate`, only TLS is served. See `Endpoint` for
-    `log_event` and `log_requests`.
+    `log_requests`.
 
     Raises StartupError, in particular CannotListen if an address cannot be bound.
     """
-    endpoint = Endpoint(service, clock, entropy, log_event, log_requests)
+    endpoint = Endpoint(service, clock, entropy, log_requests)
     web_server = HttpServer(endpoint)
     listeners: list[asyncio.Server] = []
     try:

@@ -23,7 +23,3 @@ class K2vContext:
     """Whether signatures for another region are rejected."""
     has_layout: Callable[[], bool] = lambda: True
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
-    log_event: Callable[..., None] | None = None
-    """See `S3Context.log_event`."""
-    log_requests: bool = True
-    """Whether successful requests are logged too."""

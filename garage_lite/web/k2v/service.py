@@ -7,7 +7,6 @@ always addressed path-style.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, Unavailable
@@ -16,8 +15,6 @@ from garage_lite.core.model.cors import HeaderList, allowed, requested, response
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.http.server import HttpListener, open_listener
-from garage_lite.web.http.tls import Certificate
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, as_k2v_error, bad_request, error_json
 from garage_lite.web.k2v.operations import K2vOperation, find_operation
@@ -29,26 +26,6 @@ from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.request import S3Request
 
 SERVICE: Final = "k2v"
-
-
-async def serve_k2v(
-    context: K2vContext,
-    addresses: Sequence[str],
-    *,
-    unix_mode: int | None = None,
-    certificate: Certificate | None = None,
-) -> HttpListener:
-    """Start the K2V listener. See `open_listener` for the addresses and errors."""
-    return await open_listener(
-        K2vService(context),
-        addresses,
-        clock=context.clock,
-        entropy=context.entropy,
-        log_event=context.log_event,
-        log_requests=context.log_requests,
-        unix_mode=unix_mode,
-        certificate=certificate,
-    )
 
 
 class K2vService:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.metrics import Labels, RequestMetrics
@@ -11,8 +10,6 @@ from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.redaction import SHARE_PATH
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.http.server import HttpListener, open_listener
-from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3 import probes
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import dispatch_request
@@ -26,26 +23,6 @@ from garage_lite.web.s3.protocol.responses import await_deferred_body
 from garage_lite.web.s3.share_links import serve_link
 
 _SHARE_BUCKET: Final = SHARE_PATH.strip("/")
-
-
-async def serve_s3(
-    context: S3Context,
-    addresses: Sequence[str],
-    *,
-    unix_mode: int | None = None,
-    certificate: Certificate | None = None,
-) -> HttpListener:
-    """Start the S3 listener. See `open_listener` for the addresses and errors."""
-    return await open_listener(
-        S3Service(context),
-        addresses,
-        clock=context.clock,
-        entropy=context.entropy,
-        log_event=context.log_event,
-        log_requests=context.log_requests,
-        unix_mode=unix_mode,
-        certificate=certificate,
-    )
 
 
 class S3Service:

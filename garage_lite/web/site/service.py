@@ -8,7 +8,7 @@ that is not a website.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final
@@ -33,8 +33,6 @@ from garage_lite.web.http.middleware import SERVER
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.http.server import HttpListener, open_listener
-from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.site.access import ReadCheck, read_check
@@ -67,28 +65,9 @@ class SiteContext:
     host_in_metrics: bool = False
     """Whether request metrics are also labelled by website."""
     has_layout: Callable[[], bool] = lambda: True
-    log_event: Callable[..., None] | None = None
-    log_requests: bool = True
-    """Whether successful requests are logged too."""
     trusted_proxies: tuple[str, ...] = ()
     alias_of: Callable[[str], str] | None = None
     """Returns the bucket alias for a host, in place of the rule with `root_domain`."""
-
-
-async def serve_sites(
-    context: SiteContext, addresses: Sequence[str], *, certificate: Certificate | None = None
-) -> HttpListener:
-    """Start the website listener. See `open_listener` for the addresses and errors."""
-    return await open_listener(
-        SiteService(context),
-        addresses,
-        clock=context.clock,
-        entropy=context.entropy,
-        log_event=context.log_event,
-        log_requests=context.log_requests,
-        unix_mode=UNIX_SOCKET_MODE,
-        certificate=certificate,
-    )
 
 
 class SiteService:

@@ -25,8 +25,9 @@ from garage_lite.web.http import fallback
 from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.response import HttpResponse, send
-from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.s3.service import S3Service
 from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
+from tests.web.listener import listen
 from tests.web.world import S3World, Wire
 
 pytestmark = pytest.mark.usefixtures("http_handler")
@@ -357,7 +358,7 @@ async def test_stopping_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Monke
 async def test_unix_sockets(tmp_path: Path) -> None:
     async with S3World(tmp_path) as w:
         path = tmp_path / "s3.sock"
-        server = await serve_s3(w.context, [str(path)], unix_mode=0o660)
+        server = await listen(S3Service(w.context), [str(path)], unix_mode=0o660)
         assert path.stat().st_mode & 0o777 == 0o660
         wire = Wire(*await asyncio.open_unix_connection(str(path)))
         await wire.send(signed(w, "GET", "/bucket/k"))

@@ -17,10 +17,11 @@ from garage_lite.web.http import limits
 from garage_lite.web.http import server as http_server
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
-from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.s3.service import S3Service
 from tests.web.certificates import make_certificate
 from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
 from tests.web.http.tls_client import seen
+from tests.web.listener import listen
 from tests.web.world import S3World, Wire
 
 PLACES: Final = 4
@@ -144,7 +145,7 @@ async def test_one_host_does_not_keep_out_the_others(w: S3World, connect: Connec
 
 async def test_handshakes_have_places_too(w: S3World, connect: Connect, tmp_path: Path) -> None:
     certificate = Certificate(*map(str, make_certificate(tmp_path, "first")))
-    door = await serve_s3(w.context, ["127.0.0.1:0"], certificate=certificate)
+    door = await listen(S3Service(w.context), ["127.0.0.1:0"], certificate=certificate)
     silent = [await connect(port=door.ports[0]) for _ in range(PLACES)]
     assert await seen(door.ports[0])
     assert await silent[0].ended()
@@ -158,7 +159,7 @@ async def test_files_are_left_to_the_disks(
     w: S3World, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (16, 16))
-    door = await serve_s3(w.context, ["127.0.0.1:0"])
+    door = await listen(S3Service(w.context), ["127.0.0.1:0"])
     first, *_ = [await connect(port=door.ports[0]) for _ in range(3)]
     assert await first.ended()
     await door.stop(1)

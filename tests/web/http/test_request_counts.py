@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.metrics import RequestMetrics
-from garage_lite.web.site.service import SiteService, serve_sites
+from garage_lite.web.site.service import SiteService
 from tests.web.k2v.world import BUCKET, K2vWorld
+from tests.web.listener import listen
 from tests.web.site.world import ROOT, SiteWorld
 from tests.web.world import S3World, request_bytes
 
@@ -71,7 +72,7 @@ async def test_hosts_are_counted_when_they_show_a_website(
 ) -> None:
     async with SiteWorld(tmp_path) as w:
         await w.site("blog", {"index.html": b"hello"})
-        door = await serve_sites(replace(w.sites, host_in_metrics=True), ["127.0.0.1:0"])
+        door = await listen(SiteService(replace(w.sites, host_in_metrics=True)), ["127.0.0.1:0"])
         w.site_port = door.ports[0]
         assert (await w.visit("/")).status == 200
         for number in range(3):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -13,7 +12,7 @@ from tests.web.world import S3World
 @pytest.mark.parametrize("log_requests", [True, False])
 async def test_failed_requests_are_always_logged(tmp_path, caplog, log_requests):
     caplog.set_level("INFO", "garage_lite.web.http.middleware")
-    async with S3World(tmp_path, wrap=lambda c: replace(c, log_requests=log_requests)) as w:
+    async with S3World(tmp_path, log_requests=log_requests) as w:
         await w.call("PUT", "/bucket")
         await w.call("PUT", "/bucket/key", body=b"content")
         await w.call("GET", "/bucket/none")

@@ -22,9 +22,10 @@ from garage_lite.web.http import internals, tls
 from garage_lite.web.http.limits import TLS_BUFFER_BYTES
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
-from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.s3.service import S3Service
 from tests.web.certificates import make_certificate
 from tests.web.http.tls_client import seen
+from tests.web.listener import listen
 from tests.web.world import S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")
@@ -61,7 +62,7 @@ def opened(pair: Pair) -> Certificate:
 
 
 async def served(w: S3World, certificate: Certificate) -> HttpListener:
-    return await serve_s3(w.context, ["127.0.0.1:0"], certificate=certificate)
+    return await listen(S3Service(w.context), ["127.0.0.1:0"], certificate=certificate)
 
 
 def der(path: Path) -> bytes:

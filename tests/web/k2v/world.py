@@ -33,8 +33,9 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.k2v.context import K2vContext
-from garage_lite.web.k2v.service import serve_k2v
+from garage_lite.web.k2v.service import K2vService
 from tests.node_settings import settings
+from tests.web.listener import listen
 from tests.web.world import stop_listener
 
 REGION = "garage"
@@ -87,7 +88,7 @@ class K2vWorld:
         context = K2vContext(
             node.catalog, node.k2v, world.clock, world.entropy, REGION, lambda: node.layout.ready
         )
-        self.door = await serve_k2v(context, ["127.0.0.1:0"])
+        self.door = await listen(K2vService(context), ["127.0.0.1:0"])
         self._stack.push_async_callback(stop_listener, self.door)
         self._stack.callback(node.k2v.end_polls)
         self._session = await enter(aiohttp.ClientSession(auto_decompress=False))

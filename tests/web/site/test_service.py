@@ -14,7 +14,8 @@ import pytest_asyncio
 from garage_lite.core.errors import QuorumNotReached, StorageFailed
 from garage_lite.core.model.website import RedirectTo, RoutingRule
 from garage_lite.web.http.server import open_listener
-from garage_lite.web.site.service import SiteService, serve_sites
+from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteService
+from tests.web.listener import listen
 from tests.web.s3.handlers.sse_c import KEY
 from tests.web.site.world import ROOT, SiteWorld
 from tests.web.world import Wire, request_bytes
@@ -342,7 +343,7 @@ async def test_a_node_without_a_layout(w: SiteWorld) -> None:
 
 async def test_unix_sockets(w: SiteWorld, tmp_path: Path) -> None:
     path = tmp_path / "web.sock"
-    door = await serve_sites(w.sites, [str(path)])
+    door = await listen(SiteService(w.sites), [str(path)], unix_mode=UNIX_SOCKET_MODE)
     assert path.stat().st_mode & 0o777 == 0o222
     wire = Wire(*await asyncio.open_unix_connection(str(path)))
     for _ in range(2):

@@ -14,7 +14,8 @@ from typing import Any, Self
 
 from garage_lite.core.model.website import WebsiteDocument
 from garage_lite.system import SystemEntropy
-from garage_lite.web.site.service import SiteContext, serve_sites
+from garage_lite.web.site.service import SiteContext, SiteService
+from tests.web.listener import listen
 from tests.web.world import Answer, S3World, Wire, request_bytes, stop_listener
 
 ROOT = "web.example.org"
@@ -30,7 +31,7 @@ class SiteWorld(S3World):
         self.sites = SiteContext(
             self.names, self.objects, self.clock, SystemEntropy(), root_domain=self._site_root
         )
-        self.site_door = await serve_sites(self.sites, ["127.0.0.1:0"])
+        self.site_door = await listen(SiteService(self.sites), ["127.0.0.1:0"])
         self.site_port = self.site_door.ports[0]
         return self
 

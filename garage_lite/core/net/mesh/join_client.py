@@ -19,7 +19,7 @@ from garage_lite.core.net.mesh.admission import InvitationExpired, InvitationUse
 from garage_lite.core.net.mesh.authorization import JOIN, PREVIEW
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.session import RpcClient
-from garage_lite.core.net.rpc.transport import OtherVersion, Refused, Unreachable
+from garage_lite.core.net.rpc.transport import HandshakeRefused, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import Peer, TcpAddress, parse_peer
@@ -90,7 +90,7 @@ _FAULTS: Final = {
 _REASONS: Final = (
     (OtherVersion, JoinFault.VERSION, "The inviting node runs an incompatible version"),
     (
-        Refused,
+        HandshakeRefused,
         JoinFault.OTHER_NODE,
         "The node at that address is not the inviting node, or does not know this invitation",
     ),

@@ -83,7 +83,7 @@ class Unreachable(NodeError):
     """The node can't be reached."""
 
 
-class Refused(Unreachable):
+class HandshakeRefused(Unreachable):
     """The server at that address is a different node, or has a different rpc_secret."""
 
 
@@ -450,7 +450,7 @@ async def connect(
         raise OtherVersion(f"{peer.address}: {link.error.message}")
     if isinstance(link.error, WireDamaged | Unreachable):
         raise Unreachable(f"{peer.address}: {link.error.message}")
-    raise Refused(
+    raise HandshakeRefused(
         f"{peer.address} refused this connection: its rpc_secret is different, or it is not the "
         f"node {peer.node.hex()[:16]}"
     )

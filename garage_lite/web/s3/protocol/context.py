@@ -56,11 +56,5 @@ class S3Context:
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     is_ready: Callable[[], bool] = lambda: False
     """Returns whether enough nodes are up for reads and writes."""
-    log_event: Callable[..., None] | None = None
-    """A cheaper alternative to the logging module for the request log. It is called with the time
-    in microseconds, a logger name, a function that formats the message, and that function's
-    arguments."""
-    log_requests: bool = True
-    """Whether successful requests are logged too."""
     require_feature: Callable[[Feature], None] = lambda _: None
     """Raises NotAllowedHere unless every node can store what a feature needs."""

@@ -18,8 +18,9 @@ from garage_lite.core.store.access import BucketAccess
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.protocol.operations import IMPLEMENTED
-from garage_lite.web.site.service import SiteContext, serve_sites
+from garage_lite.web.site.service import SiteContext, SiteService
 from tests.web.forms import post, signed_fields
+from tests.web.listener import listen
 from tests.web.s3.auth.policies import ARN, PUBLIC, World, allow, deny
 from tests.web.world import request_bytes
 
@@ -210,7 +211,7 @@ async def test_a_website_honours_deny_private_and_the_block(w):
     await w.call("PUT", "/bucket/hidden", body=b"x", headers={"x-amz-acl": "private"})
     await w.set_policy(deny("*", "s3:GetObject", "/b/*"))
     context = SiteContext(w.names, w.context.objects, w.clock, w.context.entropy)
-    site = await serve_sites(context, ["127.0.0.1:0"])
+    site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):
         reader, writer = await asyncio.open_connection("127.0.0.1", site.ports[0])

@@ -13,9 +13,10 @@ from garage_lite.core.model.access.settings import Ownership
 from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.store.share_links import ShareLink, ShareLinks, token_text
-from garage_lite.web.site.service import SiteContext, serve_sites
+from garage_lite.web.site.service import SiteContext, SiteService
 from tests.core.layout.build import node
 from tests.web.forms import post, signed_fields
+from tests.web.listener import listen
 from tests.web.s3.auth.policies import PUBLIC, World, allow, deny
 from tests.web.s3.auth.sample_requests import CONTENT, ETAG, PARTS, TAGGED, copy_of
 from tests.web.world import request_bytes, stop_listener
@@ -98,7 +99,7 @@ async def visit(w):
     for key in ("open/i", "closed/i", "closed/folder/i"):
         await w.call("PUT", f"/bucket/{key}", body=b"x", headers=TAGGED if "closed" in key else {})
     context = SiteContext(w.names, w.context.objects, w.clock, w.context.entropy)
-    site = await serve_sites(context, ["127.0.0.1:0"])
+    site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):
         reader, writer = await asyncio.open_connection("127.0.0.1", site.ports[0])
