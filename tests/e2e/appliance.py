@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import re
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -68,15 +70,25 @@ class Appliance(NodeProcess):
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
-            self._wait_for_console(self.process)
+            self._wait_for(self._console_answers)
         except BaseException:
             self.kill()
             raise
 
-    def _wait_for_console(self, process: subprocess.Popen[bytes]) -> None:
+    def start_with_node(self) -> None:
+        """Start a configured appliance, and wait until its node is running or has failed to start.
+
+        The console responds a little earlier, with 503 on pages that need the node.
+        """
+        known = len(self.log.read_bytes())
+        self.start()
+        outcome = re.compile(rb"is ready, node|The node failed to start")
+        self._wait_for(lambda: outcome.search(self.log.read_bytes(), known))
+
+    def _wait_for(self, condition: Callable[[], object]) -> None:
         deadline = time.monotonic() + START_SECONDS_MAX
-        while not self._console_answers():
-            assert process.poll() is None, f"ended at start:\n{self.log_tail()}"
+        while not condition():
+            assert self.process.poll() is None, f"ended at start:\n{self.log_tail()}"
             assert time.monotonic() < deadline, f"never became ready:\n{self.log_tail()}"
             time.sleep(0.05)
 

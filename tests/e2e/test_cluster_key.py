@@ -46,7 +46,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
 
             box.stop()
             key_file.unlink()
-            box.start()
+            box.start_with_node()
             page.goto(f"{box.url}/#/settings")
             expect(page.get_by_text("A key is missing on this node")).to_be_visible(**SLOW)
             check_accessible(page)
@@ -63,7 +63,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
 
             box.stop()
             key_file.unlink()
-            box.start()
+            box.start_with_node()
             page.goto(f"{box.url}/#/settings")
             press(page, "Give up this key")
             page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)

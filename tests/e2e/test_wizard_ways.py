@@ -44,7 +44,7 @@ def test_it_goes_on_after_a_restart_in_another_browser(browser: Browser, box: Ap
         see(page, "What will you store first?")
         page.wait_for_load_state("networkidle")
         box.kill()
-        box.start()
+        box.start_with_node()
         page.goto(box.url)
         see(page, "What will you store first?")
         vault = page.get_by_role("checkbox", name="against ransomware")
@@ -82,7 +82,7 @@ def test_a_disk_that_is_gone_is_told_and_no_new_node_made(browser: Browser, box:
         page.wait_for_load_state("networkidle")
         box.stop()
         away = box.storage.rename(box.directory / "unplugged")
-        box.start()
+        box.start_with_node()
         page.goto(box.url)
         see(page, "Your node failed to start")
         expect(page.get_by_role("alert")).to_contain_text("its disk is not connected")
@@ -98,7 +98,7 @@ def test_a_box_whose_disk_is_gone_for_good_is_set_up_again(
     box.set_up(finish=True)
     box.stop()
     away = box.storage.rename(box.directory / "unplugged")
-    box.start()
+    box.start_with_node()
     with opened(browser) as (page, watched):
         watched.tolerated = ["503 (Service Unavailable)", ICON]
         log_in(page, box)
