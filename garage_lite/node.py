@@ -39,8 +39,8 @@ from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.single_node import SingleNodeTables
 from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.cluster.timestamps import Timestamps
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.directories import reclaim_directories
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.high_water import is_snapshot
@@ -383,7 +383,7 @@ def _layout(
 def _block_store(
     replica: Replica,
     tables: TableCoordinator,
-    files: BlockFiles,
+    files: PackedBlocks,
     clock: Clock,
     layout: ClusterLayout,
     recovering: RecoveryTracker,
@@ -497,7 +497,7 @@ async def _start_losses(
     platform: Platform,
     losses: LossTracker,
     marks: HighWaterMarks,
-    blocks: BlockFiles,
+    blocks: PackedBlocks,
 ) -> None:
     was_repaired = platform.files.exists(f"{config.metadata_dir}/{METALOG}/damaged")
     await losses.start(marks.older, marks.reached, was_repaired=was_repaired)
@@ -541,7 +541,7 @@ async def _open_blocks(
     )
     index = PackIndex(replica, platform.clock)
     index.is_damaged = bool(metadata.status().damage)
-    return await PackedBlocks.open_with_index(
+    return await PackedBlocks.open(
         platform.files, config.data_dir, state, index, platform.entropy, options
     )
 

@@ -23,12 +23,12 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
-from garage_lite.core.disk.block.files import SmallBlockCache
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
+from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
 from garage_lite.core.net.mesh.local_node import PING_TIMEOUT_SECONDS, MeshSettings
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -230,7 +230,7 @@ async def serving(
         watching_trial() as update_final,
         running_node(config, key, replace(platform, update_final=update_final)) as node,
     ):
-        node.storage.blocks.store.files.small_cache = SmallBlockCache(MEMORY_SMALL_BLOCKS)
+        node.storage.blocks.store.files.context.small_cache = ByteCache(MEMORY_SMALL_BLOCKS)
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))
         async with (

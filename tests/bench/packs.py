@@ -72,7 +72,7 @@ def rows_of(bucket, number, block):
 async def fill(metalog, data, bucket, count):
     metadata, clock = await opened(metalog), SystemClock()
     replica = Replica(metadata)
-    store = await PackedBlocks.open_with_index(
+    store = await PackedBlocks.open(
         LocalFiles(),
         [DataDirectory(data)],
         NodeState(replica, clock),

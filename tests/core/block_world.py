@@ -13,10 +13,11 @@ from typing import Any
 
 from garage_lite.core.block.format import content, parse_name
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import BlockMissing, NodeError
 from garage_lite.core.ids import BlockHash
-from tests.core.blocks_on_disk import named, noise
+from tests.core.blocks_on_disk import named, noise, open_on_trial
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimEntropy
 
@@ -51,16 +52,16 @@ class World:
         self.state = state
         self.entropy = SimEntropy(seed)
         self.refused = 0
-        self.store: BlockFiles | None = None
+        self.store: PackedBlocks | None = None
 
     @classmethod
     def new(cls, seed: int, capacity: int = 1 << 40) -> World:
         files = SimFiles(capacity=capacity)
         return cls(files, SimState(files), seed)
 
-    async def open(self, directories: dict[str, int], fsync: bool = True) -> BlockFiles:
+    async def open(self, directories: dict[str, int], fsync: bool = True) -> PackedBlocks:
         wanted = [DataDirectory(path, capacity) for path, capacity in directories.items()]
-        self.store = await BlockFiles.open(
+        self.store = await open_on_trial(
             self.files,
             wanted,
             self.state,
@@ -74,7 +75,7 @@ class World:
         block = named(plain)
         self.files.mark(("putting", block))
         try:
-            await self.store.put(block, [plain[:300], plain[300:]], compress=True, verify=True)
+            await self.store.put_batch([(block, [plain[:300], plain[300:]])], compress=True)
         except NodeError:
             self.refused += 1
         else:

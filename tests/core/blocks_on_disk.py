@@ -15,7 +15,7 @@ from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.index import PackIndex
@@ -26,6 +26,7 @@ from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.quorum import Consistency
+from garage_lite.system import SystemClock
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -70,7 +71,7 @@ class SeededEntropy:
 def lone_blocks(
     replica: Replica,
     tables: TableCoordinator,
-    files: BlockFiles,
+    files: PackedBlocks,
     clock: Clock,
     node: NodeId,
     leases: BlockLeases,
@@ -93,10 +94,30 @@ def lone_blocks(
 async def open_packed(files, directories, replica, state, clock, entropy, options, *, packs=True):
     """Open the block store as a node does. Without `packs`, it writes a file for each block."""
     index = PackIndex(replica, clock)
-    store = await PackedBlocks.open_with_index(files, directories, state, index, entropy, options)
+    store = await PackedBlocks.open(files, directories, state, index, entropy, options)
     if packs:
         await store.enable_packs()
     return store
+
+
+class UnusedReplica:
+    """A replica without rows. It takes no write, since a store on trial leaves its index empty."""
+
+    @property
+    def durable(self):
+        return self
+
+    def get(self, key):
+        return None
+
+    def scan(self, start, end):
+        return iter(())
+
+
+async def open_on_trial(files, directories, state, entropy, options=None, pool=None):
+    """Open the block store as it is during an update's trial: it writes a file for each block."""
+    index = PackIndex(UnusedReplica(), SystemClock())
+    return await PackedBlocks.open(files, directories, state, index, entropy, options, pool)
 
 
 def named(content: bytes) -> BlockHash:
@@ -113,13 +134,13 @@ async def open_blocks(
     files: Files | None = None,
     directories: dict[str, int] | None = None,
     **options: Any,
-) -> BlockFiles:
+) -> PackedBlocks:
     """Open single files under `path`. `directories` maps directory names to capacities."""
     wanted = [
         DataDirectory(f"{path}/{name}", capacity)
         for name, capacity in (directories or {"d": 1}).items()
     ]
-    return await BlockFiles.open(
+    return await open_on_trial(
         files or LocalFiles(),
         wanted,
         state,

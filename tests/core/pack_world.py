@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.files import BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -25,7 +25,7 @@ async def packed_blocks(
     metadata = await MetadataStore.open(files, f"{root}/meta", clock, entropy, settings)
     try:
         replica = Replica(metadata)
-        store = await PackedBlocks.open_with_index(
+        store = await PackedBlocks.open(
             files,
             [DataDirectory(f"{root}/{name}", 1) for name in names],
             NodeState(replica, clock),

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.disk.block.context import BlockCounts
 from garage_lite.core.disk.block.directories import SmallState, knows_directories
-from garage_lite.core.disk.block.files import BlockCounts
 from garage_lite.core.disk.high_water import (
     Mark,
     Position,

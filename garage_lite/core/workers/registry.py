@@ -12,10 +12,8 @@ from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST
-from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.workers.block.convert import ConversionWorker
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
@@ -81,7 +79,7 @@ class Workers:
         )
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub, sync.store)
         self._presence: PresenceCheck | None = None
-        store.files.on_corrupt = self._on_corrupt_block
+        store.files.context.on_corrupt = self._on_corrupt_block
 
         def minute() -> int:
             return minute_of_day(store.clock.now_us())
@@ -146,11 +144,12 @@ class Workers:
         self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
         self.runner.add(UsageWorker(store.files, store.clock))
         self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
-        if isinstance(store.files, PackedBlocks):
-            store.files.compaction.is_in_doubt = in_doubt
-            self.runner.add(PackWorker(store, store.files))
-            if store.files.has_single_files or not store.files.writes_packs:
-                self.runner.add(ConversionWorker(store, store.files, self.variables))
+        store.files.compaction.is_in_doubt = in_doubt
+        self.runner.add(PackWorker(store, store.files))
+        if store.files.has_single_files or not store.files.writes_packs:
+            from garage_lite.core.workers.block.convert import ConversionWorker
+
+            self.runner.add(ConversionWorker(store, store.files, self.variables))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

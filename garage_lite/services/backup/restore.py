@@ -16,14 +16,15 @@ from typing import Final
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_index import INDEX_TABLES
 from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.directories import (
     BLOCKS_LOST,
     NO_SPACE_ERRNOS,
     forget_directories,
     forget_placement,
     is_unused,
+    open_directories,
 )
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.writes import BlockWrite
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.high_water import forget_marks
@@ -362,9 +363,9 @@ class _BlockCopy:
             await forget_directories(state)
             # A node accepts a read-only directory only if it has been writable before.
             writable = [replace(each, capacity=1, read_only=False) for each in plan.data_dirs]
-            await (await BlockFiles.open(host.files, writable, state, host.entropy, named)).close()
+            await open_directories(host.files, writable, state, host.entropy, named.node, None)
             await forget_placement(state)
-            blocks = await PackedBlocks.open_with_index(
+            blocks = await PackedBlocks.open(
                 host.files, plan.data_dirs, state, index, host.entropy, named
             )
             stack.push_async_callback(blocks.close)

@@ -15,7 +15,6 @@ from typing import Any, Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import (
     DiskFull,
     GarageLiteError,
@@ -122,7 +121,7 @@ class BackupService:
         try:
             return await blocks.get_stored(block)
         except StorageFailed as error:
-            if isinstance(blocks, PackedBlocks) and blocks.rescan.waiting:  # it may not be lost
+            if blocks.is_indexing:  # it may not be lost
                 raise BackupFailed(
                     "The node is still indexing its pack files. Try again when it has finished;"
                     " `garage-lite worker list` shows the progress."

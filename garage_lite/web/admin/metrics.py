@@ -202,7 +202,7 @@ def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> 
             "Number of blocks received from other nodes in resync operations",
             resync.received,
         ),
-        ("bytes_read", "Number of bytes read from disk", files.disk_read_bytes),
+        ("bytes_read", "Number of bytes read from disk", files.context.io.read_bytes),
         ("bytes_written", "Number of bytes written to disk", files.counts.stored_bytes),
         ("delete_counter", "Number of blocks deleted", files.counts.deleted),
         (
@@ -223,8 +223,9 @@ def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> 
         context.storage.blocks.handoff.sent,
     )
     page.histogram("block_resync_duration", "Duration of resync_block operations", resync.durations)
-    page.histogram("block_read_duration", "Duration of block read operations", files.read_times)
-    page.histogram("block_write_duration", "Duration of block write operations", files.write_times)
+    reads, writes = files.context.read_times, files.context.write_times
+    page.histogram("block_read_duration", "Duration of block read operations", reads)
+    page.histogram("block_write_duration", "Duration of block write operations", writes)
 
 
 def _rpc(page: Exposition, context: AdminContext) -> None:

@@ -19,7 +19,7 @@ from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.resync import entry_key
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.crdt import Lww
-from garage_lite.core.disk.block.files import BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore

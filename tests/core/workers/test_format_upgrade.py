@@ -6,7 +6,8 @@ import random
 
 import pytest
 
-from garage_lite.core.disk.lsm.recovery import MANIFEST, read_whole
+from garage_lite.core.disk.fs.atomic import read_file
+from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN, decode_manifest
@@ -20,7 +21,7 @@ ROWS = {b"\x20\x00row %d" % number: bytes(100) for number in range(60)}
 
 
 def stored_format(files, directory=DIRECTORY):
-    return decode_manifest(read_whole(files, f"{directory}/{MANIFEST}")).format
+    return decode_manifest(read_file(files, f"{directory}/{MANIFEST}")).format
 
 
 class Packs:

@@ -17,7 +17,7 @@ from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.losses import LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.files import BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.losses import LossRecord

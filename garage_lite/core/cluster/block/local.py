@@ -20,8 +20,8 @@ from garage_lite.core.block.resync import (
     resync_rows,
 )
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
@@ -35,7 +35,7 @@ class BlockStore:
 
     replica: Replica
     tables: TableCoordinator
-    files: BlockFiles
+    files: PackedBlocks
     clock: Clock
     locks: BlockLocks
     leases: BlockLeases

@@ -1,26 +1,18 @@
-"""The data directories of a node: opening them safely, and syncing them in batches.
+"""The data directories of a node, and opening them safely.
 
 A directory is opened only if it is clearly the expected one. `core/block/{markers,placement}.py`
 make the decisions about markers and placement; this module reads, writes and persists them. Blocks
-are then written to a `BlockDirectory`, which knows whether it is writable, how much space it must
-leave free, and which of its subdirectories are durable.
-
-Directory syncs run in rounds: all syncs requested during one round are done together in the next.
-The first sync of a round makes the file system commit its journal, which includes the renames of
-all other writers, so their syncs have nothing left to do. Any number of concurrent writers
-therefore costs about one journal commit at a time.
+are then written to a `BlockDirectory`, which knows whether it is writable and how much space it
+must leave free.
 """
 
 from __future__ import annotations
 
-import asyncio
 import errno
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import Executor
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
-from garage_lite.core.block.format import LEAVES, LEAVES_PER_FOLDER, folder_path, leaf_path
 from garage_lite.core.block.markers import (
     MARKER_NAME,
     POSITION_NAME,
@@ -53,6 +45,7 @@ RESERVE_PART: Final = 100
 BLOCKS_LOST: Final = "blocks/lost"
 """Flag that is set when a directory is abandoned, until every block that it may have held is queued
 for resync."""
+_MARKER_BYTES_MAX: Final = 4096
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
@@ -85,15 +78,10 @@ class BlockDirectory:
         self.write_error: str | None = None
         """The disk error that made the last write of a block fail, or None."""
         self._files = files
-        self._durable_leaves = bytearray(LEAVES)
 
     @property
     def writable(self) -> bool:
         return not self.read_only and self.failed is None
-
-    @property
-    def temporary_path(self) -> str:
-        return f"{self.path}/{TEMPORARY}"
 
     def mounted(self) -> bool:
         """Return whether the marker file still exists. A disk can be unmounted while the node
@@ -108,7 +96,7 @@ class BlockDirectory:
     def allow_packs(self) -> None:
         """Raise the marker's format durably. Raises OSError or StorageFailed."""
         self.check_mounted()
-        marker = read_whole(self._files, f"{self.path}/{MARKER_NAME}", 4096) or b""
+        marker = read_whole(self._files, f"{self.path}/{MARKER_NAME}", _MARKER_BYTES_MAX) or b""
         raised = with_packs(marker.decode("utf-8", "replace")).encode()
         if raised != marker:
             replace_whole(self._files, self.path, MARKER_NAME, raised)
@@ -131,46 +119,6 @@ class BlockDirectory:
         return is_low(free, self._files.total_bytes(self.path)) or is_low(
             volume.free_inodes, volume.total_inodes, SHORT_INODES
         )
-
-    def make_leaf(self, leaf: int) -> None:
-        """Ensure that a leaf directory exists."""
-        if not self._durable_leaves[leaf]:
-            self._files.make_directory(leaf_path(self.path, leaf))
-
-    def unsynced_parents(self, leaf: int) -> list[str]:
-        """Return the directories that must be synced to make a leaf directory itself durable."""
-        if self._durable_leaves[leaf]:
-            return []
-        folder = folder_path(self.path, leaf)
-        return [folder] if 1 in self._durable_leaves[_sibling_leaves(leaf)] else [folder, self.path]
-
-    def mark_leaf_durable(self, leaf: int) -> None:
-        self._durable_leaves[leaf] = 1
-
-    def remove_leaf_if_empty(self, leaf: int) -> bool:
-        """Remove a leaf directory that has no files, and return whether it is gone."""
-        try:
-            self._files.remove_directory(leaf_path(self.path, leaf))
-        except OSError as error:
-            if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
-                return False
-            if error.errno != errno.ENOENT:
-                raise
-        self._durable_leaves[leaf] = 0
-        return True
-
-    def invalidate_leaf(self, leaf: int) -> None:
-        """Forget that a leaf and its siblings are durable, after a write to the leaf failed.
-
-        The leaf directory or its parent may have been removed.
-        """
-        self._durable_leaves[_sibling_leaves(leaf)] = bytes(LEAVES_PER_FOLDER)
-
-
-def _sibling_leaves(leaf: int) -> slice:
-    """Return the range of all leaves that have the same parent directory as this one."""
-    first = leaf - leaf % LEAVES_PER_FOLDER
-    return slice(first, first + LEAVES_PER_FOLDER)
 
 
 async def open_directories(
@@ -290,23 +238,16 @@ def _reserve(files: Files, path: str, configured: int | None) -> int:
     return min(RESERVE_BYTES_MAX, files.total_bytes(path) // RESERVE_PART)
 
 
+def read_marker(files: Files, path: str) -> PathState:
+    """Raises OSError."""
+    if not files.exists(path):
+        return PathState(False, None)
+    marker = read_whole(files, f"{path}/{MARKER_NAME}", _MARKER_BYTES_MAX)
+    return PathState(True, None if marker is None else marker.decode("utf-8", "replace"))
+
+
 def _read_marker(files: Files, directory: DataDirectory) -> PathState:
-    path = directory.path
-    marker = f"{path}/{MARKER_NAME}"
-
-    def inspect() -> PathState:
-        if not files.exists(path):
-            return PathState(False, None)
-        if not files.exists(marker):
-            return PathState(True, None)
-        file = files.open(marker, OpenMode.READ)
-        try:
-            text = file.read_at(0, 4096).decode("utf-8", "replace")
-        finally:
-            file.close()
-        return PathState(True, text)
-
-    return _with_advice(path, "read", inspect)
+    return _with_advice(directory.path, "read", partial(read_marker, files, directory.path))
 
 
 def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
@@ -319,7 +260,7 @@ def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
     def prepare() -> None:
         if decision.new:
             make_directory_durably(files, path)
-            _write_marker(files, decision, node)
+            replace_whole(files, path, MARKER_NAME, marker_text(decision.id, node).encode())
         temporary = f"{path}/{TEMPORARY}"
         files.make_directory(temporary)
         for name in files.names(temporary):
@@ -341,21 +282,6 @@ def _probe(files: Files, path: str) -> None:
         files.remove(path)
 
 
-def _write_marker(files: Files, decision: IdentifiedDirectory, node: str) -> None:
-    path = decision.directory.path
-    temporary = f"{path}/{MARKER_NAME}.new"
-    if files.exists(temporary):
-        files.remove(temporary)
-    file = files.open(temporary, OpenMode.CREATE)
-    try:
-        file.write_at(0, [marker_text(decision.id, node).encode()])
-        file.sync()
-    finally:
-        file.close()
-    files.rename(temporary, f"{path}/{MARKER_NAME}")
-    files.sync_directory(path)
-
-
 def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
     """Run `action`, converting an OSError to a DataDirError that suggests a remedy."""
     try:
@@ -372,71 +298,3 @@ def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
         else:
             advice = "check its disk"
         raise DataDirError(f"{path} can't be {operation} ({error.strerror}): {advice}") from error
-
-
-Failures = dict[str, OSError]
-
-
-class _Round:
-    __slots__ = ("done", "paths")
-
-    def __init__(self, done: asyncio.Future[Failures]) -> None:
-        self.paths: set[str] = set()
-        self.done = done
-
-
-class DirectorySyncs:
-    """A batcher of directory syncs. One round runs at a time, and cancelling a waiter does not
-    affect others."""
-
-    def __init__(self, files: Files, pool: Executor) -> None:
-        self._files = files
-        self._pool = pool
-        self._next: _Round | None = None
-        self._running = False
-
-    async def sync(self, paths: Iterable[str]) -> None:
-        """Return once the entries of these directories are durable. Raises OSError if a sync
-        fails."""
-        wanted = list(paths)
-        if not wanted:
-            return
-        if self._next is None:
-            self._next = _Round(asyncio.get_running_loop().create_future())
-        round = self._next
-        round.paths.update(wanted)
-        if not self._running:
-            self._start()
-        failures = await asyncio.shield(round.done)
-        for path in wanted:
-            if path in failures:
-                raise failures[path]
-
-    def _start(self) -> None:
-        round = self._next
-        if round is None:
-            self._running = False
-            return
-        self._next = None
-        self._running = True
-        loop = asyncio.get_running_loop()
-        job = loop.run_in_executor(self._pool, self._sync_all, sorted(round.paths))
-        job.add_done_callback(partial(self._finished, round))
-
-    def _finished(self, round: _Round, job: asyncio.Future[Failures]) -> None:
-        if job.cancelled():
-            round.done.cancel()
-        elif error := job.exception():
-            round.done.set_exception(error)
-        else:
-            round.done.set_result(job.result())
-        self._start()
-
-    def _sync_all(self, paths: Sequence[str]) -> Failures:
-        failures: Failures = {}
-        for path in paths:
-            try:
-                self._files.sync_directory(path)
-            except OSError as error:
-                failures[path] = error
-        return failures

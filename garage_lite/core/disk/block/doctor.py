@@ -33,17 +33,16 @@ from garage_lite.core.block.markers import (
     marker_node,
 )
 from garage_lite.core.block.placement import ID_BYTES
-from garage_lite.core.disk.block.directories import TEMPORARY, remarked_directories
-from garage_lite.core.disk.lsm.recovery import read_whole
+from garage_lite.core.disk.block.directories import TEMPORARY, read_marker, remarked_directories
+from garage_lite.core.disk.block.file_io import folder_numbers
+from garage_lite.core.disk.fs.atomic import read_file
 from garage_lite.core.errors import BlockCorrupt, DataDirError
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, NodeId
-from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.ports import Files
 
 CORRUPT_MAX: Final = 100_000
 """Maximum number of unusable blocks that one run handles. It then asks for another run."""
-_MARKER_BYTES_MAX: Final = 4096
-_HEX: Final = frozenset("0123456789abcdef")
 
 
 class BlockCheck:
@@ -98,17 +97,10 @@ class BlockCheck:
         return found
 
     def _read_marker(self, path: str) -> PathState:
-        marker = f"{path}/{MARKER_NAME}"
         try:
-            if not self._files.exists(marker):
-                return PathState(self._files.exists(path), None)
-            file = self._files.open(marker, OpenMode.READ)
-            try:
-                return PathState(True, file.read_at(0, _MARKER_BYTES_MAX).decode(errors="replace"))
-            finally:
-                file.close()
+            return read_marker(self._files, path)
         except OSError as error:
-            raise DataDirError(f"{marker} can't be read: {error}") from error
+            raise DataDirError(f"{path}/{MARKER_NAME} can't be read: {error}") from error
 
     def has(self, block: BlockHash) -> bool:
         """Return whether the block has a file that was not found corrupt."""
@@ -152,7 +144,7 @@ class BlockCheck:
 
     def _verify(self, path: str, name: BlockName) -> None:
         try:
-            stored = read_whole(self._files, path)
+            stored = read_file(self._files, path)
             self.verified_bytes += len(stored)
             content(name, stored, self._decompressor)
         except OSError as error:
@@ -187,8 +179,7 @@ class BlockCheck:
                         yield f"{leaf}/{text}", name
 
     def _folders(self, path: str) -> list[int]:
-        names = self._files.names(path) if self._files.exists(path) else []
-        return [int(n[:2], 16) for n in names if len(n) == 3 and _HEX.issuperset(n[:2])]
+        return folder_numbers(self._files, path) if self._files.exists(path) else []
 
     def quarantine(self) -> list[str]:
         """Rename the corrupt files to `.corrupted`, except those in read-only directories.

@@ -11,7 +11,7 @@ it. A block that is already stored is not written again, and must not be deleted
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, Self
+from typing import Final, Protocol, Self
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.ids import BlockHash
@@ -20,6 +20,10 @@ from garage_lite.core.table.schema import Update
 
 PlainBlocks = Sequence[tuple[BlockHash, Sequence[Buffer]]]
 StoredBlocks = Sequence[tuple[BlockHash, StoredBlock]]
+
+BATCH_ROOM_FACTOR: Final = 16
+"""Blocks are stored together only if the storage limit has room for this many such batches. Until a
+batch ends, its written blocks count twice, which near the limit would refuse other writes."""
 
 
 class BlockWrite(Protocol):
@@ -54,34 +58,3 @@ class BlockWrite(Protocol):
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-class SingleFiles(Protocol):
-    """The methods of `BlockFiles` that a `FileWrite` uses."""
-
-    async def write_files(self, blocks: PlainBlocks, *, compress: bool) -> None: ...
-
-    async def write_file(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None: ...
-
-
-class FileWrite(BlockWrite):
-    """A write of one file per block. Each is durable and part of the store at once."""
-
-    def __init__(self, files: SingleFiles) -> None:
-        self._files = files
-
-    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
-        await self._files.write_files(blocks, compress=compress)
-
-    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
-        for block, stored in blocks:
-            await self._files.write_file(block, stored, verify=verify)
-
-    async def sync(self) -> None:
-        return
-
-    def rows(self) -> list[Update]:
-        return []
-
-    def close(self) -> None:
-        return

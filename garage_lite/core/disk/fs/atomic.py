@@ -6,41 +6,49 @@ are created so that they survive a power cut.
 
 from __future__ import annotations
 
+from contextlib import closing
+from typing import Final
+
 from garage_lite.core.ports import Files, OpenMode
 
+NEW_SUFFIX: Final = ".new"
 
-def read_whole(files: Files, path: str, size_max: int) -> bytes | None:
-    """Return the first `size_max` bytes of a file, or None if it does not exist. Raises OSError."""
+
+def read_file(files: Files, path: str, size_max: int | None = None) -> bytes:
+    """Return a file's content, or its first `size_max` bytes. Raises OSError."""
+    with closing(files.open(path, OpenMode.READ)) as file:
+        return file.read_at(0, file.size() if size_max is None else size_max)
+
+
+def read_whole(files: Files, path: str, size_max: int | None = None) -> bytes | None:
+    """Like `read_file`, but return None if the file does not exist."""
     try:
-        file = files.open(path, OpenMode.READ)
+        return read_file(files, path, size_max)
     # Only these errors mean that the file is missing. A caller would replace a file that was
     # wrongly reported missing.
     except (FileNotFoundError, NotADirectoryError):
         return None
-    try:
-        return file.read_at(0, size_max)
-    finally:
-        file.close()
 
 
 def replace_whole(files: Files, directory: str, name: str, content: bytes) -> None:
-    """Replace a file atomically and return once it is durable.
+    """Like `write_and_rename`, but return once the new file is durable."""
+    write_and_rename(files, f"{directory}/{name}", content)
+    files.sync_directory(directory)
+
+
+def write_and_rename(files: Files, path: str, content: bytes) -> None:
+    """Replace a file atomically. The change is durable once the caller has synced the directory.
 
     The content is written to a temporary file (mode 0600) in the same directory, which is synced
-    and renamed. The directory is then synced. Only one writer may use a name at a time. Raises
-    OSError.
+    and renamed. Only one writer may use a name at a time. Raises OSError.
     """
-    temporary, target = f"{directory}/{name}.new", f"{directory}/{name}"
+    temporary = path + NEW_SUFFIX
     if files.exists(temporary):
         files.remove(temporary)
-    file = files.open(temporary, OpenMode.CREATE)
-    try:
+    with closing(files.open(temporary, OpenMode.CREATE)) as file:
         file.write_at(0, [content])
         file.sync()
-    finally:
-        file.close()
-    files.rename(temporary, target)
-    files.sync_directory(directory)
+    files.rename(temporary, path)
 
 
 def make_directory_durably(files: Files, path: str) -> None:

@@ -15,6 +15,7 @@ from contextlib import closing
 from enum import Enum
 from typing import Final, TypeVar
 
+from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
 from garage_lite.core.disk.lsm.wal_writer import NO_SPACE_ERRNOS
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import MIB
@@ -34,7 +35,6 @@ from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import File, Files, OpenMode
 
 PARITY_PREFIX: Final = "parity-"
-NEW_SUFFIX: Final = ".new"
 """Marks a file that is being written, and is then renamed."""
 NOT_DAMAGE_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EACCES})
 """Errors that say nothing about the file that could not be read."""

@@ -15,15 +15,14 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.disk.fs.atomic import make_directory_durably
-from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
-from garage_lite.core.disk.lsm.parity import (
+from garage_lite.core.disk.fs.atomic import (
     NEW_SUFFIX,
-    NOT_DAMAGE_ERRNOS,
-    PARITY_PREFIX,
-    finish,
-    write_file,
+    make_directory_durably,
+    read_whole,
+    write_and_rename,
 )
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.parity import NOT_DAMAGE_ERRNOS, PARITY_PREFIX
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
 from garage_lite.core.disk.lsm.wal_writer import (
     DAMAGED_SUFFIX,
@@ -86,23 +85,18 @@ def write_manifest(files: Files, directory: str, manifest: LsmManifest) -> None:
     """Replace both copies of the manifest and return once they are durable."""
     content = encode_manifest(manifest)
     is_first = not files.exists(f"{directory}/{MANIFEST}")
-    _replace(files, f"{directory}/{MANIFEST}", content)
+    write_and_rename(files, f"{directory}/{MANIFEST}", content)
     if is_first:  # After a power cut, a copy without a manifest would look like damage.
         files.sync_directory(directory)
     _replace_copy(files, directory, content)
     files.sync_directory(directory)
 
 
-def _replace(files: Files, path: str, content: bytes) -> None:
-    finish(write_file(files, path + NEW_SUFFIX, [content]))
-    files.rename(path + NEW_SUFFIX, path)
-
-
 def _replace_copy(files: Files, directory: str, content: bytes) -> None:
     """Replace the second copy. A full disk does without one, so that deleting still works."""
     path = f"{directory}/{MANIFEST_COPY}"
     try:
-        _replace(files, path, content)
+        write_and_rename(files, path, content)
     except OSError as error:
         if error.errno not in NO_SPACE_ERRNOS:
             raise
@@ -168,8 +162,6 @@ def _read_if_possible(files: Files, path: str) -> bytes | None:
     """Return a file's content, None if it does not exist, or no bytes if the disk fails."""
     try:
         return read_whole(files, path)
-    except (FileNotFoundError, NotADirectoryError):
-        return None
     except OSError as error:
         if error.errno in NOT_DAMAGE_ERRNOS:
             raise
@@ -205,14 +197,6 @@ def _is_current(files: Files, directory: str, names: Sequence[str], manifest: Ls
             if unlisted.footer is not None and number >= manifest.next_number:
                 return False
     return recorded_sequence(names) <= manifest.sequence
-
-
-def read_whole(files: Files, path: str) -> bytes:
-    file = files.open(path, OpenMode.READ)
-    try:
-        return file.read_at(0, file.size())
-    finally:
-        file.close()
 
 
 def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) -> Recovered:

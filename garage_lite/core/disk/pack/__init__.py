@@ -8,6 +8,7 @@ blocking_io  blocking operations on pack files, except for appending
 scan         reading the records of a pack without the index
 rescan       bringing the index up to date with the packs, after a crash or a restore
 compaction   reclaiming the space of deleted records, and merging small packs
+convert      moving single files into packs
 workspace    the free space that compaction needs on btrfs
 stopped      finding records on the disks of a stopped node, with or without the index
 read_only    reading the blocks of a stopped node, for exports and backups

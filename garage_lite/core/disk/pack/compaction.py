@@ -132,7 +132,6 @@ class PackCompaction:
         packs: Packs,
         rescan: PackRescan,
         quarantine: Callable[[BlockCopy], Awaitable[bool]],
-        note_unreadable: Callable[[BlockHash, NodeError], Awaitable[None]],
     ) -> None:
         self.is_held: Callable[[], bool] = lambda: False
         """Returns whether another program may be copying the data directories. It could miss a
@@ -153,7 +152,6 @@ class PackCompaction:
         self._io = packs.io
         self._rescan = rescan
         self._quarantine = quarantine
-        self._note_unreadable = note_unreadable
         self._workspaces = {each: Workspace(packs.io.files, each) for each in packs.io.directories}
         self._postponed: set[bytes] = set()
         """Wasteful packs in directories that can't be changed. They wait for the next start."""
@@ -273,7 +271,7 @@ class PackCompaction:
     def _measure(self, pack: bytes) -> tuple[int | None, int, BlockDirectory]:
         size = self._io.size(pack)
         if size is None:
-            self._packs.blocks.check_mounted()
+            self._packs.context.io.check_mounted()
         return size, self._io.occupied(pack), self._io.directory_of(pack)
 
     def _is_due(self, size: int, occupied: int, live: _Live) -> bool:
@@ -398,7 +396,7 @@ class PackCompaction:
         read = await self._packs.run(partial(self._read, records))
         for each in read:
             if each.error is not None:
-                await self._note_unreadable(each.record.block, each.error)
+                await self._packs.context.note_unreadable(each.record.block, each.error)
             elif each.stored is not None and not each.is_good:
                 await self._quarantine_or_fail(each.record)
         for each in read:
@@ -418,7 +416,7 @@ class PackCompaction:
 
     def _read(self, records: Sequence[Record]) -> list[_Read]:
         """Read records, even corrupt ones. Blocks."""
-        blocks, found = self._packs.blocks, []
+        blocks, found = self._packs.context.io, []
         for record in records:
             copy = self._io.copy_of(record)
             try:

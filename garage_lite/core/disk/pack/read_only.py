@@ -10,7 +10,7 @@ from typing import NamedTuple
 from garage_lite.core.block.format import BlockName, StoredBlock, content
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_format import Location, Record
-from garage_lite.core.disk.lsm.recovery import read_whole
+from garage_lite.core.disk.fs.atomic import read_file
 from garage_lite.core.disk.pack.stopped import GetRow, StoppedPacks
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -69,7 +69,7 @@ class ReadOnlyBlocks:
             yield partial(self._read_file, directory, BlockName(block, compressed, quarantined))
 
     def _read_file(self, directory: str, name: BlockName) -> tuple[StoredBlock, bytes]:
-        stored = read_whole(self._files, name.path_in(directory))
+        stored = read_file(self._files, name.path_in(directory))
         return StoredBlock(name.compressed, [stored]), content(name, stored)
 
 

@@ -3,6 +3,9 @@
 A block is looked for in the pack index first, and then among the single files. New blocks go to
 packs once `enable_packs` has been called. Every read is verified. A record that does not match its
 hash is quarantined by a flag in its location, and is kept until the block is replaced or deleted.
+
+The module knows nothing of references, peers or clients. A caller that adds references or deletes a
+block must hold the block's lock (`core/disk/block/locks.py`) for the whole operation.
 """
 
 from __future__ import annotations
@@ -10,22 +13,30 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
-from functools import partial
-from typing import Final, TypeVar
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, Record
 from garage_lite.core.block.pack_index import location_row
+from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy
-from garage_lite.core.disk.block.directories import BlockDirectory, SmallState
-from garage_lite.core.disk.block.files import (
+from garage_lite.core.disk.block.context import (
     READ_ATTEMPTS,
-    BlockFiles,
+    BlockContext,
+    BlockCounts,
     BlockOptions,
     FileCheckResult,
-    open_block_io,
 )
+from garage_lite.core.disk.block.directories import (
+    BlockDirectory,
+    SmallState,
+    open_directories,
+    save_placement,
+)
+from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.jobs import storage_error, timed
 from garage_lite.core.disk.block.usage import FOLDERS
 from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks
@@ -34,13 +45,23 @@ from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
 from garage_lite.core.disk.pack.index import PackIndex, set_location
 from garage_lite.core.disk.pack.rescan import PackRescan
-from garage_lite.core.disk.pack.writes import Packs, PackWrite, is_good
-from garage_lite.core.errors import BlockCorrupt, BlockMissing, DamagedRow, NodeError, StorageFailed
+from garage_lite.core.disk.pack.writes import Packs, PackWrite
+from garage_lite.core.errors import (
+    BlockCorrupt,
+    BlockMissing,
+    DamagedRow,
+    DiskFull,
+    NodeError,
+    StorageFailed,
+)
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.ports import Entropy, Files
+from garage_lite.core.ports import Buffer, Entropy, Files
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.plurals import format_count
+
+if TYPE_CHECKING:
+    from garage_lite.core.disk.block.file_writer import SingleFileWriter
 
 log = logging.getLogger(__name__)
 
@@ -51,15 +72,25 @@ LOOP_READ_BYTES_MAX: Final = 256 * KIB
 about 1 ms on a Raspberry Pi 4."""
 STARTUP_SCAN_BYTES: Final = 256 * MIB
 """How much of the packs is scanned before the node starts. A worker scans the rest."""
-_USAGE: Final = "pack usage"
 
 
-class PackedBlocks(BlockFiles):
-    """`BlockFiles` with packs. Create it with `open_with_index`."""
+@dataclass(frozen=True, slots=True)
+class DirectoryStatus:
+    path: str
+    free_bytes: int
+    total_bytes: int
+    device: int
+    read_only: bool
+    failed: str | None
+    slices: int
+    """The directory's share of new blocks, out of 1,024 slices."""
+
+
+class PackedBlocks:
+    """Local block storage. Create it with `open`, and `close` it after use."""
 
     def __init__(
         self,
-        files: Files,
         block_io: BlockIo,
         state: SmallState,
         index: PackIndex,
@@ -67,24 +98,34 @@ class PackedBlocks(BlockFiles):
         options: BlockOptions,
         pool: Executor | None,
     ) -> None:
-        super().__init__(files, block_io, state, options, pool)
+        self.context = context = BlockContext(block_io, state, self._used_bytes, options, pool)
+        self.counts, self.space = context.counts, context.space
         self.index = index
-        self._pack_io = io = PackIo(files, self.directories)
-        self._count_against_limit(_USAGE, io.usage)
+        self.directories = [directory for _, directory in sorted(block_io.directories.items())]
+        """The data directories, in the order in which they are walked."""
+        self.single_files = SingleFiles(context, self.has)
+        self.writes_packs = False
+        self.has_single_files = True
+        """False once no data directory is known to have single files."""
+        self._io = block_io
+        self._state = state
+        self._pack_io = io = PackIo(block_io.files, self.directories)
+        self._usages = {"block usage": self.single_files.io.usage, "pack usage": io.usage}
+        """The counts for the storage limit, by the names under which they are saved."""
+        for name, usage in self._usages.items():
+            usage.enabled = self.space.limit is not None
+            if saved := state.get(name):
+                usage.restore(saved)
         self._appender = PackAppender(
-            io, entropy, self._writers, fsync=options.fsync, pack_bytes=options.pack_bytes
+            io, entropy, context.writers, fsync=options.fsync, pack_bytes=options.pack_bytes
         )
-        self._packs = Packs(
-            self, block_io, io, index, self._appender, self._maintain, self._awaits_conversion
-        )
-        self.rescan = PackRescan(io, index, self._read)
-        self.compaction = PackCompaction(
-            self._packs, self.rescan, self._quarantine, self._note_unreadable
-        )
+        self.packs = Packs(context, io, index, self._appender, self.has, self._file_write)
+        self.rescan = PackRescan(io, index, context.read)
+        self.compaction = PackCompaction(self.packs, self.rescan, self._quarantine)
         self._has_scanned_all = False
 
     @classmethod
-    async def open_with_index(
+    async def open(
         cls,
         files: Files,
         directories: Sequence[DataDirectory],
@@ -94,11 +135,18 @@ class PackedBlocks(BlockFiles):
         options: BlockOptions | None = None,
         pool: Executor | None = None,
     ) -> PackedBlocks:
-        """Like `open`, and index what the packs have beyond the index. Raises StorageFailed too."""
+        """Open or create the data directories, and index what the packs have beyond the index.
+
+        If `pool` is given, blocking calls run there instead of on dedicated threads. Raises
+        DataDirError, StorageFailed.
+        """
         options = options or BlockOptions()
-        block_io = await open_block_io(files, directories, state, entropy, options)
-        store = cls(files, block_io, state, index, entropy, options, pool)
-        store.has_single_files = await store._read(block_io.has_folders)
+        opened, placement = await open_directories(
+            files, directories, state, entropy, options.node, options.reserve_bytes
+        )
+        block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
+        store = cls(block_io, state, index, entropy, options, pool)
+        await store.look_for_single_files()
         await store.rescan.compare()
         await store.rescan_if_damaged()
         scanned = 0
@@ -118,9 +166,14 @@ class PackedBlocks(BlockFiles):
         """
         for directory in self.directories:
             if not directory.read_only:
-                await self._write(directory.allow_packs, f"{directory.path} was not upgraded")
-        self.has_single_files = await self._read(self._io.has_folders)
+                await self.context.write(
+                    directory.allow_packs, f"{directory.path} was not upgraded"
+                )
+        await self.look_for_single_files()
         self.writes_packs = True
+
+    async def look_for_single_files(self) -> None:
+        self.has_single_files = await self.context.read(self.single_files.io.has_folders)
 
     @property
     def needs_rescan(self) -> bool:
@@ -130,40 +183,75 @@ class PackedBlocks(BlockFiles):
     async def rescan_if_damaged(self) -> None:
         """Have all packs scanned, once per run, if the index may have lost rows."""
         if self.index.is_damaged and not self._has_scanned_all:
-            packs = await self._read(self._pack_io.all_packs)
+            packs = await self.context.read(self._pack_io.all_packs)
             self._has_scanned_all = True
             self.rescan.scan_again(sorted(packs - self._appender.open_packs.keys()))
 
     async def close(self) -> None:
+        """Wait for the operations in flight. No method may be called afterwards."""
         try:
             await self.compaction.retire(list(self._appender.open_packs.values()))
         except NodeError as error:
             log.warning("The newest packs are scanned at the next start: %s", error.message)
-        await super().close()
-
-    async def _maintain(self, job: Callable[[], T]) -> T:
-        return await self._write(job, "a pack file could not be read or changed")
+        await self.context.close()
 
     # --- writing
 
     def begin_write(self) -> BlockWrite:
-        return PackWrite(self._packs) if self.writes_packs else super().begin_write()
+        """Return a write of blocks that the caller completes with rows of its own."""
+        return PackWrite(self.packs) if self.writes_packs else self._file_writer
+
+    @cached_property
+    def _file_writer(self) -> SingleFileWriter:
+        from garage_lite.core.disk.block.file_writer import SingleFileWriter
+
+        return SingleFileWriter(self.context, self.single_files)
+
+    def _file_write(self, block: BlockHash) -> BlockWrite | None:
+        has_file = self.has_single_files and self.single_files.has(block)
+        return self._file_writer if has_file else None
 
     async def put_batch(self, blocks: PlainBlocks, *, compress: bool) -> None:
+        """Store blocks whose hashes the caller has just computed, and return once they are durable.
+
+        Nothing is written if an existing copy can be read and verified. Raises DiskFull,
+        StorageFailed.
+        """
         with self.begin_write() as write:
             await write.add(blocks, compress=compress)
             await self.index.write(write.rows())
 
     async def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
+        """Like `put_batch`, for a block that came from `prepare` or from another node.
+
+        With `verify`, also raises BlockCorrupt.
+        """
         with self.begin_write() as write:
             await write.add_stored([(block, stored)], verify=verify)
             await self.index.write(write.rows())
 
-    def _awaits_conversion(self, block: BlockHash) -> bool:
-        return self.has_single_files and self._has_file(block)
+    async def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
+        """Convert a block's content to its stored form, for `put_stored` here and on other
+        nodes."""
+        return await self.context.write(
+            partial(self._io.prepare, parts, compress=compress), "a block was not compressed"
+        )
+
+    async def check_room(self) -> None:
+        """Raise DiskFull if no block at all can be stored, so that none is fetched in vain."""
+        if not self.space.fits(2 * PAGE_BYTES):
+            raise self.space.limit_error()
+        try:
+            await self.context.read(self._io.check_room)
+        except DiskFull as error:
+            raise self.space.disk_error(error.message) from error
 
     async def delete(self, block: BlockHash) -> None:
-        await super().delete(block)
+        """Durably delete every copy of this block, except files in read-only directories.
+
+        A missing block is not an error. Raises StorageFailed, including when a disk is unmounted.
+        """
+        await self.single_files.delete(block)
         removed: list[Location] = []
 
         def changes() -> list[Change]:
@@ -176,23 +264,27 @@ class PackedBlocks(BlockFiles):
         if self.index.location(block) is None:
             return
         await self.index.update(changes)
-        self.small_cache.drop(block)
-        self._unreadable.discard(block)
+        self.context.small_cache.drop(block)
+        self.context.unreadable.discard(block)
         for at in removed:
             await self._punch(at)
 
     async def _punch(self, at: Location) -> None:
         """Free the space of a record whose location has been removed durably."""
         if not (self.rescan.protects(at.pack) or self.compaction.is_held()):
-            await self._maintain(partial(self._pack_io.punch_record, at))
+            await self.packs.run(partial(self._pack_io.punch_record, at))
 
     # --- looking up
 
     def has(self, block: BlockHash) -> bool:
+        """Return whether a copy of this block exists and no read of it has failed.
+
+        The content is not checked. Raises StorageFailed if the lookup fails.
+        """
         at = self.index.location(block)
         if at is not None and not at.quarantined and self._exists(at):
-            return block not in self._unreadable
-        return self._has_file(block)
+            return block not in self.context.unreadable
+        return self.single_files.has(block)
 
     def _exists(self, at: Location) -> bool:
         try:
@@ -201,16 +293,27 @@ class PackedBlocks(BlockFiles):
             raise storage_error(error, f"pack {at.pack.hex()} can't be looked up") from error
 
     async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
+        """Return the blocks for which `has` is false, without blocking the event loop. Raises
+        StorageFailed, including when a disk is unmounted."""
         known = [(block, self.index.location(block)) for block in blocks]
 
         def look() -> list[BlockHash]:
             return [
                 block
                 for block, at in known
-                if at is None or at.quarantined or block in self._unreadable or not self._exists(at)
+                if at is None
+                or at.quarantined
+                or block in self.context.unreadable
+                or not self._exists(at)
             ]
 
-        found = await super().absent(await self._read(look))
+        def look_for_files(unpacked: Sequence[BlockHash]) -> list[BlockHash]:
+            found = [block for block in unpacked if not self.single_files.has(block)]
+            if found:
+                self._io.check_mounted()
+            return found
+
+        found = await self.context.read(partial(look_for_files, await self.context.read(look)))
         found = [block for block in found if not self.has(block)]  # it may have moved meanwhile
         if found:
             self._check_indexed()
@@ -218,6 +321,7 @@ class PackedBlocks(BlockFiles):
 
     @property
     def is_indexing(self) -> bool:
+        """Whether `has` may deny a block that is on disk, because it has not been found yet."""
         return bool(self.rescan.waiting)
 
     async def verify_if_hollow(self, blocks: Sequence[BlockHash]) -> None:
@@ -231,11 +335,13 @@ class PackedBlocks(BlockFiles):
             live = (record for record in known if not record.location.quarantined)
             return [self._pack_io.copy_of(one) for one in live if self._pack_io.may_be_hollow(one)]
 
-        for copy in await self._read(suspects):
+        for copy in await self.context.read(suspects):
             try:
                 await self.check(copy)
             except StorageFailed:
-                if copy.name.block not in self._unreadable:  # otherwise it now counts as absent
+                if (
+                    copy.name.block not in self.context.unreadable
+                ):  # otherwise it now counts as absent
                     raise
 
     def _check_indexed(self) -> None:
@@ -247,14 +353,67 @@ class PackedBlocks(BlockFiles):
             )
 
     def stored_size(self, block: BlockHash) -> int | None:
+        """Return the size of a copy of this block, or None. Raises StorageFailed."""
         at = self.index.location(block)
         if at is not None and not at.quarantined and self._exists(at):
             return at.length
-        return super().stored_size(block)
+        return self.single_files.stored_size(block)
 
     # --- reading
 
+    async def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
+        """Return the verified, uncompressed content of a block from another node. Raises
+        BlockCorrupt."""
+        return await self.context.read(partial(self._io.expand, block, stored))
+
+    async def get(self, block: BlockHash) -> bytes:
+        """Return a block's verified, uncompressed content.
+
+        A corrupt copy is quarantined and the next copy is tried. Raises BlockCorrupt if the last
+        copy was quarantined, StorageFailed if no copy could be read, and BlockMissing if there is
+        none. BlockMissing is never raised while a disk is unmounted.
+        """
+        found = self.context.small_cache.get(block) or self._read_without_blocking(block)
+        if found is None:
+            found = await self._from_good_copy(block, self._io.read)
+            self.context.cache_if_small(block, found)
+        self.counts.read += 1
+        self.counts.read_bytes += len(found)
+        return found
+
+    async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        """Return the verified content of several blocks, read in one thread job.
+
+        The result ends before the first block that is missing, corrupt or unreadable. The caller
+        must `get` that block, which reports the fault and starts its repair.
+        """
+        readers = [self._batch_reader(block) for block in blocks]
+
+        def read() -> list[bytes]:
+            contents = []
+            for reader in readers:
+                try:
+                    contents.append(reader())
+                except (NodeError, OSError):
+                    break
+            return contents
+
+        contents = await self.context.read_blocks(read)
+        self.context.unreadable.difference_update(blocks[: len(contents)])
+        self.counts.read += len(contents)
+        self.counts.read_bytes += sum(map(len, contents))
+        return contents
+
+    async def get_stored(self, block: BlockHash) -> StoredBlock:
+        """Return a block in its stored form, verified, for sending to a peer. Raises the same
+        errors as `get`."""
+        stored = await self._from_good_copy(block, self._io.read_stored)
+        self.counts.read += 1
+        self.counts.read_bytes += stored.size
+        return stored
+
     def _read_without_blocking(self, block: BlockHash) -> bytes | None:
+        """Return a block's verified content if that is cheaper than a thread job."""
         at = self.index.location(block)
         if at is None or at.quarantined or at.length > LOOP_READ_BYTES_MAX:
             return None
@@ -262,18 +421,19 @@ class PackedBlocks(BlockFiles):
             stored = self._pack_io.read_cached(Record(block, at))
             if not stored or plain_size(StoredBlock(at.compressed, [stored])) > LOOP_READ_BYTES_MAX:
                 return None
-            with timed(self.read_times, "block read"):
+            with timed(self.context.read_times, "block read"):
                 found = content(BlockName(block, at.compressed), stored)
         except (OSError, BlockCorrupt):
             return None  # the usual path reports it
         self._io.read_bytes += at.length
-        self.small_cache.put(block, found)
+        self.context.cache_if_small(block, found)
         return found
 
     def _batch_reader(self, block: BlockHash) -> Callable[[], bytes]:
+        """Return a blocking function that reads and verifies a block."""
         at = self.index.location(block)
         if at is None or at.quarantined:
-            return super()._batch_reader(block)
+            return partial(self.single_files.io.fetch, block, self._io.read)
         return partial(self._read_record, Record(block, at), self._io.read)
 
     def _read_record(self, record: Record, read: Callable[[BlockCopy], T]) -> T:
@@ -290,10 +450,8 @@ class PackedBlocks(BlockFiles):
             at = self.index.location(block)
             if at is not None and not at.quarantined:
                 try:
-                    with timed(self.read_times, "block read"):
-                        async with self._reads:
-                            job = partial(self._read_record, Record(block, at), read)
-                            found = await self._read(job)
+                    job = partial(self._read_record, Record(block, at), read)
+                    found = await self.context.read_blocks(job)
                 except CorruptCopy as error:
                     if await self._quarantine(error.copy):
                         failure = BlockCorrupt(
@@ -303,13 +461,13 @@ class PackedBlocks(BlockFiles):
                 except StorageFailed as error:
                     if self.index.location(block) != at:
                         continue
-                    await self._note_unreadable(block, error)
+                    await self.context.note_unreadable(block, error)
                     failure = None if isinstance(error, BlockMissing) else error
                 else:
-                    self._unreadable.discard(block)
+                    self.context.unreadable.discard(block)
                     return found
             try:
-                return await super()._from_good_copy(block, read)
+                return await self.single_files.read(block, read)
             except BlockMissing as missing:
                 if self.index.location(block) == at:
                     self._check_indexed()
@@ -320,12 +478,12 @@ class PackedBlocks(BlockFiles):
         raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
     async def _quarantine(self, copy: BlockCopy) -> bool:
-        if copy.location is None:
-            return await super()._quarantine(copy)
+        """Quarantine a corrupt record and report it. Return False if it is good or missing."""
+        assert copy.location is not None
         record = Record(copy.name.block, copy.location)
-        self.small_cache.drop(record.block)
+        self.context.small_cache.drop(record.block)
         try:
-            await self._read(partial(self._read_record, record, self._io.read))
+            await self.context.read(partial(self._read_record, record, self._io.read))
         except CorruptCopy:
             if not await self._set_quarantined(record, True):
                 return False
@@ -335,7 +493,7 @@ class PackedBlocks(BlockFiles):
             return False
         self.counts.corrupted += 1
         log.error("Block %s in %s is corrupt; it was quarantined.", record.block.hex(), copy.path)
-        await self._report_corrupt(record.block)
+        await self.context.report_corrupt(record.block)
         return True
 
     async def _set_quarantined(self, record: Record, quarantined: bool) -> bool:
@@ -351,21 +509,47 @@ class PackedBlocks(BlockFiles):
         await self.index.update(decide)
         return bool(changes)
 
-    # --- the storage limit, scrub and rebalance
+    # --- the count for the storage limit
+
+    def _used_bytes(self) -> int:
+        return sum(usage.total_bytes for usage in self._usages.values())
 
     async def recount(self) -> AsyncIterator[None]:
+        """Measure all blocks again, yielding after each short step. Raises StorageFailed.
+
+        From the first step on, every change is counted until `stop_counting`.
+        """
         self._pack_io.usage.enabled = True
         for folder in range(FOLDERS):
-            await self._read(partial(self._pack_io.recount, folder))
+            await self.context.read(partial(self._pack_io.recount, folder))
             yield
-        async for _ in super().recount():
+        async for _ in self.single_files.recount():
             yield
+
+    async def save_count(self) -> None:
+        """Save the count for the next start, if it has changed. Raises DiskFull, StorageFailed."""
+        for name, usage in self._usages.items():
+            if usage.enabled and (encoded := usage.encode()) != self._state.get(name):
+                await self._state.set(name, encoded)
+
+    async def stop_counting(self) -> None:
+        """Stop counting, and forget the count. Raises DiskFull, StorageFailed."""
+        for name, usage in self._usages.items():
+            usage.disable()
+            if self._state.get(name) is not None:
+                await self._state.set(name, None)
+
+    # --- scrub and rebalance
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int
     ) -> tuple[int, list[BlockCopy]] | None:
-        """Packed blocks count as part of the leaf in which their single files would be."""
-        single = await self.next_single_files(directory, leaf)
+        """Return the number and copies of the first leaf at or after `leaf`, or None at the end.
+
+        Packed blocks count as part of the leaf in which their single files would be. Raises
+        UnreadableFolder, StorageFailed.
+        """
+        single = await self.single_files.next_leaf(directory, leaf)
         packed = self.index.next_leaf(leaf)
         if packed is None or (single is not None and single[0] < packed[0]):
             if single is None:
@@ -378,9 +562,10 @@ class PackedBlocks(BlockFiles):
             return [copy for copy in copies if copy.directory is directory]
 
         files = single[1] if single is not None and single[0] == number else []
-        return number, files + await self._read(locate)
+        return number, files + await self.context.read(locate)
 
     def pack_sizes(self) -> dict[bytes, int]:
+        """Return the indexed length of each pack, in the order of their ids."""
         sizes = {}
         try:
             for pack, state in self.index.states():
@@ -390,6 +575,10 @@ class PackedBlocks(BlockFiles):
         return sizes
 
     async def next_records(self, pack: bytes, offset: int) -> list[BlockCopy]:
+        """Return some of a pack's live records from `offset` on, in order, or none at its end.
+
+        Raises StorageFailed, including when a disk is unmounted.
+        """
         try:
             records = next(filter(None, self.index.records(pack, offset)), [])
         except DamagedRow:
@@ -399,19 +588,22 @@ class PackedBlocks(BlockFiles):
             self._io.check_mounted()
             return [self._pack_io.copy_of(record) for record in records]
 
-        return await self._read(locate)
+        return await self.context.read(locate)
 
     async def check(self, copy: BlockCopy) -> FileCheckResult:
+        """Verify one copy. Quarantine it if it is corrupt, or restore it if it is good again."""
         if copy.location is None:
-            return await super().check(copy)
+            return await self.single_files.check(copy)
         block = copy.name.block
         at = self.index.location(block)  # it may have moved since it was listed
         if at is None:
             return FileCheckResult.GONE
         record = Record(block, at)
         try:
-            async with self._reads:
-                stored = await self._read(partial(self._read_record, record, self._io.read_stored))
+            async with self.context.reads:
+                stored = await self.context.read(
+                    partial(self._read_record, record, self._io.read_stored)
+                )
         except CorruptCopy as error:
             if at.quarantined:
                 return FileCheckResult.QUARANTINED
@@ -420,9 +612,9 @@ class PackedBlocks(BlockFiles):
         except BlockMissing:
             return FileCheckResult.GONE
         except StorageFailed as error:
-            await self._note_unreadable(block, error)
+            await self.context.note_unreadable(block, error)
             raise
-        self._unreadable.discard(block)
+        self.context.unreadable.discard(block)
         if at.quarantined:
             await self._set_quarantined(record, False)
             return FileCheckResult.HEALED
@@ -434,72 +626,66 @@ class PackedBlocks(BlockFiles):
         directory = self._pack_io.directory_of(record.location.pack)
         if not (self.writes_packs and directory.writable):
             return
-        is_valid = await self._read(partial(self._pack_io.has_valid_header, record))
+        is_valid = await self.context.read(partial(self._pack_io.has_valid_header, record))
         if not is_valid and self.index.location(record.block) == record.location:
             log.warning("The header of block %s is damaged; it is rewritten.", record.block.hex())
-            await move_records(self._packs, directory, [(record, stored)])
+            await move_records(self.packs, directory, [(record, stored)])
+
+    def home(self, block: BlockHash) -> BlockDirectory:
+        """Return the data directory that the placement assigns to a block."""
+        return self._io.directories[self._io.placement.primary_for(block)]
 
     async def move_home(self, copy: BlockCopy) -> bool:
-        if copy.location is None:
-            return await super().move_home(copy)
+        """Move a copy to its home directory, and return True once it is no longer misplaced.
+
+        Return False if it cannot be moved because of a full or read-only directory. The new copy is
+        durable before the old one is removed. Raises BlockCorrupt after quarantining a corrupt
+        copy, and StorageFailed.
+        """
         block, home = copy.name.block, self.home(copy.name.block)
-        if home is copy.directory or self.index.location(block) is None:
+        if home is copy.directory:
+            return True
+        if copy.location is None:
+            return await self._file_writer.move(copy, home)
+        if self.index.location(block) is None:
             return True
         size = copy.location.length + HEADER_BYTES
         if copy.directory.read_only or not (self.writes_packs and home.writable):
             return False
-        if not await self._read(lambda: home.mounted() and home.has_room(size)):
+        if not await self.context.read(lambda: home.mounted() and home.has_room(size)):
             return False
         stored = await self._from_good_copy(block, self._io.read_stored)
         if (before := self.index.location(block)) is not None:
-            await move_records(self._packs, home, [(Record(block, before), stored)])
+            await move_records(self.packs, home, [(Record(block, before), stored)])
             await self._punch(before)
         now = self.index.location(block)
         is_home = now is None or self._pack_io.directory_of(now.pack) is home
         self.counts.moved += is_home
         return is_home
 
-    # --- conversion
+    async def finish_rebalance(self) -> None:
+        """Forget the previous placement, after `move_home` has been applied to every file."""
+        self._io.placement = self._io.placement.rebalanced()
+        await save_placement(self._state, self._io.placement)
 
-    async def convert(self, directory: BlockDirectory, copies: Sequence[BlockCopy]) -> int:
-        """Move some single files of a directory into its open pack, and return how many.
-
-        A file is removed after its record and location are durable. A corrupt file is quarantined,
-        and an unreadable one stays. Raises DiskFull, StorageFailed.
-        """
-        corrupt: list[BlockCopy] = []
-        done: list[BlockCopy] = []
-        new: dict[BlockHash, StoredBlock] = {}
-
-        def read(known: Sequence[Location | None]) -> None:
-            for copy, at in zip(copies, known, strict=True):
-                block = copy.name.block
-                try:
-                    if at is None or not is_good(self._packs, Record(block, at)):
-                        new[block] = self._io.read_stored(copy)
-                except CorruptCopy:
-                    corrupt.append(copy)
-                except FileNotFoundError:
-                    continue
-                except OSError as error:
-                    log.warning("%s is not converted: %s", copy.path, error.strerror)
-                else:
-                    done.append(copy)
-
-        async with self._busy.hold(*(copy.name.block for copy in copies)):
-            await self._read(partial(read, [self.index.location(c.name.block) for c in copies]))
-            with PackWrite(self._packs) as write:
-                await write.copy(directory, list(new.items()))
-                await self.index.write(write.rows())
-            removed = await self._maintain(lambda: [self._io.remove(copy) for copy in done])
-            await self._sync_changes(removed)
-        for copy in corrupt:
-            await self._quarantine(copy)
-        return len(done)
-
-    async def finish_conversion(self) -> None:
-        """Remove the folders that the single files have left empty. Raises StorageFailed."""
-        for directory in self.directories:
-            if directory.writable:
-                await self._maintain(partial(self._io.remove_empty_folders, directory))
-        self.has_single_files = await self._read(self._io.has_folders)
+    def status(self) -> tuple[list[DirectoryStatus], BlockCounts]:
+        """Return each directory's status and the counters since startup. Raises StorageFailed."""
+        slices = self._io.placement.shares()
+        try:
+            directories = [
+                DirectoryStatus(
+                    directory.path,
+                    self._io.files.free_bytes(directory.path),
+                    self._io.files.total_bytes(directory.path),
+                    self._io.files.device(directory.path),
+                    directory.read_only,
+                    directory.failed,
+                    slices.get(directory.id, 0),
+                )
+                for directory in self.directories
+            ]
+        except OSError as error:
+            raise storage_error(
+                error, "the free space of a data directory can't be read"
+            ) from error
+        return directories, replace(self.counts)

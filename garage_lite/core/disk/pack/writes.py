@@ -9,24 +9,29 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, Record
 from garage_lite.core.block.space import PAGE_BYTES
-from garage_lite.core.disk.block.blocking_io import BlockIo
+from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.files import BATCH_ROOM_FACTOR, BlockFiles
-from garage_lite.core.disk.block.jobs import RunJob, storage_error, timed, wait_for_job
-from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks, StoredBlocks
+from garage_lite.core.disk.block.jobs import storage_error, timed, wait_for_job
+from garage_lite.core.disk.block.writes import (
+    BATCH_ROOM_FACTOR,
+    BlockWrite,
+    PlainBlocks,
+    StoredBlocks,
+)
 from garage_lite.core.disk.pack.appender import Appended, PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.index import PackIndex, set_location, set_state
 from garage_lite.core.errors import BlockCorrupt, DiskFull, InvariantBroken, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB
-from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
+
+T = TypeVar("T")
 
 SMALL_WRITE_BYTES: Final = 256 * KIB
 """Up to this size, blocks are verified and compressed in the shared job that appends them, which
@@ -38,15 +43,17 @@ _FAILED: Final = "a block was not stored"
 class Packs:
     """The parts of a node's pack store."""
 
-    store: BlockFiles
-    blocks: BlockIo
+    context: BlockContext
     io: PackIo
     index: PackIndex
     appender: PackAppender
-    run: RunJob
-    """Runs a job on a writer thread."""
-    has_file: Callable[[BlockHash], bool]
-    """Returns whether a block has a single file that is yet to be converted."""
+    has: Callable[[BlockHash], bool]
+    file_write: Callable[[BlockHash], BlockWrite | None]
+    """Returns the write to use instead if a block has a single file that is yet to be converted."""
+
+    async def run(self, job: Callable[[], T]) -> T:
+        """Run a job on a writer thread."""
+        return await self.context.write(job, "a pack file could not be read or changed")
 
 
 class _Input(NamedTuple):
@@ -68,11 +75,11 @@ class PackWrite(BlockWrite):
         packs = self._packs
         inputs = []
         for block, parts in blocks:
-            if packs.has_file(block):
-                await packs.store.write_files([(block, parts)], compress=compress)
+            if (write := packs.file_write(block)) is not None:
+                await write.add([(block, parts)], compress=compress)
             else:
-                prepare = partial(packs.blocks.prepare, parts, compress=compress)
-                inputs.append(_Input(block, _size(parts), prepare))
+                prepare = partial(packs.context.io.prepare, parts, compress=compress)
+                inputs.append(_Input(block, sum(map(len, parts)), prepare))
         await self._add(inputs, sync)
 
     async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
@@ -80,37 +87,37 @@ class PackWrite(BlockWrite):
 
         def checked(block: BlockHash, stored: StoredBlock) -> StoredBlock:
             if verify:
-                packs.blocks.verify(block, stored)
+                packs.context.io.verify(block, stored)
             return stored
 
         inputs = []
         for block, stored in blocks:
-            if packs.has_file(block):
-                await packs.store.write_file(block, stored, verify=verify)
+            if (write := packs.file_write(block)) is not None:
+                await write.add_stored([(block, stored)], verify=verify)
             else:
                 inputs.append(_Input(block, stored.size, partial(checked, block, stored)))
         await self._add(inputs, sync)
 
     async def _add(self, inputs: Sequence[_Input], sync: bool) -> None:
-        store = self._packs.store
+        context = self._packs.context
         needed = sum(each.size + HEADER_BYTES for each in inputs) + PAGE_BYTES
-        if len(inputs) > 1 and not store.space.fits(BATCH_ROOM_FACTOR * needed):
+        if len(inputs) > 1 and not context.space.fits(BATCH_ROOM_FACTOR * needed):
             for each in inputs:
                 await self._add([each], sync=False)
             inputs = []
         if inputs:
-            if not store.space.fits(needed) and not store.has(inputs[0].block):
-                raise store.space.limit_error()
+            if not context.space.fits(needed) and not self._packs.has(inputs[0].block):
+                raise context.space.limit_error()
             try:
                 with (
-                    timed(store.write_times, "block write", len(inputs)),
-                    store.space.reserve(needed),
+                    timed(context.write_times, "block write", len(inputs)),
+                    context.space.reserve(needed),
                 ):
                     await self._append(inputs, sync)
             except DiskFull as error:
-                raise store.space.disk_error(error.message) from error
-            store.counts.written += len(inputs)
-            store.counts.written_bytes += sum(each.size for each in inputs)
+                raise context.space.disk_error(error.message) from error
+            context.counts.written += len(inputs)
+            context.counts.written_bytes += sum(each.size for each in inputs)
         if sync:
             await self.sync()
 
@@ -123,9 +130,9 @@ class PackWrite(BlockWrite):
 
         def append() -> None:
             for block, stored in select():
-                directory = packs.blocks.choose_directory(block, stored.size + HEADER_BYTES)
+                directory = packs.context.io.choose_directory(block, stored.size + HEADER_BYTES)
                 self.appended.append(packs.appender.append(directory, block, stored))
-                packs.store.counts.stored_bytes += stored.size
+                packs.context.counts.stored_bytes += stored.size
 
         await wait_for_job(packs.appender.submit(append, sync=sync), _FAILED)
 
@@ -165,7 +172,7 @@ class PackWrite(BlockWrite):
             assert each.pack.error is not None
             error = storage_error(each.pack.error, _FAILED)
             if isinstance(error, DiskFull):
-                error = self._packs.store.space.disk_error(error.message)
+                error = self._packs.context.space.disk_error(error.message)
             raise error from each.pack.error
 
     def _unsynced(self) -> list[Appended]:
@@ -192,7 +199,7 @@ class PackWrite(BlockWrite):
                 is_indexed = False
             each.pack.has_garbage |= not is_indexed
             if is_indexed:
-                self._packs.store.forget_unreadable(block)
+                self._packs.context.unreadable.discard(block)
             each.resolve()
         self.appended = []
 
@@ -202,11 +209,7 @@ def is_good(packs: Packs, record: Record) -> bool:
     if record.location.quarantined:
         return False
     try:
-        packs.blocks.read(packs.io.copy_of(record))
+        packs.context.io.read(packs.io.copy_of(record))
     except (BlockCorrupt, OSError):
         return False
     return True
-
-
-def _size(parts: Sequence[Buffer]) -> int:
-    return sum(map(len, parts))

@@ -16,6 +16,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.compaction import STEP_BYTES
+from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
@@ -56,7 +57,7 @@ class ConversionWorker:
         try:
             await anext(steps)
         except StopAsyncIteration:
-            await self._blocks.finish_conversion()
+            await finish_conversion(self._blocks)
             if self._converted:
                 log.info("Moved %d block files into packs.", self._converted)
             return DONE
@@ -73,18 +74,18 @@ class ConversionWorker:
                 batch.append(copy)
                 size += self._blocks.stored_size(copy.name.block) or 0
                 if size >= STEP_BYTES or len(batch) >= STEP_FILES_MAX:
-                    self._converted += await self._blocks.convert(directory, batch)
+                    self._converted += await convert(self._blocks, directory, batch)
                     batch, size = [], 0
                     yield
             if batch:
-                self._converted += await self._blocks.convert(directory, batch)
+                self._converted += await convert(self._blocks, directory, batch)
                 yield
 
     async def _files_in(self, directory: BlockDirectory) -> AsyncIterator[BlockCopy]:
         leaf = 0
         while directory.writable:
             try:
-                found = await self._blocks.next_single_files(directory, leaf)
+                found = await self._blocks.single_files.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("Not converted: %s", error.message)
                 leaf = error.leaf + 1
@@ -94,7 +95,7 @@ class ConversionWorker:
             number, copies = found
             leaf = number + 1
             if not copies:
-                await self._blocks.remove_empty_leaf(directory, number)
+                await self._blocks.single_files.remove_empty_leaf(directory, number)
             for copy in copies:
                 if not copy.name.corrupted:
                     yield copy

@@ -29,7 +29,6 @@ from garage_lite.core.block.resync import (
 )
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
@@ -74,7 +73,7 @@ class PresenceCheck:
         start_us = store.clock.monotonic_us()
         batch = await self._next_batch()
         if batch:
-            if self.is_thorough and isinstance(store.files, PackedBlocks):
+            if self.is_thorough:
                 await store.files.verify_if_hollow(batch)
             absent = [one for one in await store.files.absent(batch) if is_missing(store, one)]
             now_us = store.clock.now_us()

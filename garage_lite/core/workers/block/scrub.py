@@ -31,8 +31,8 @@ from garage_lite.core.block.scrub import (
 )
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
+from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.block.directories import BlockDirectory, SmallState
-from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -173,7 +173,7 @@ class ScrubWorker:
                 continue
             leaf = state.leaf if directory.id == state.directory else 0
             try:
-                found = await self._store.files.next_single_files(directory, leaf)
+                found = await self._store.files.single_files.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("scrub: %s", error.message)
                 self._unreadable += 1
@@ -213,7 +213,7 @@ class ScrubWorker:
     async def _remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
         """Release 1225d80 kept the directory of a deleted block, which takes space and an inode."""
         try:
-            await self._store.files.remove_empty_leaf(directory, leaf)
+            await self._store.files.single_files.remove_empty_leaf(directory, leaf)
         except NodeError as error:
             log.warning("scrub: %s", error.message)
 

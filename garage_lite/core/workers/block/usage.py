@@ -15,8 +15,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
-from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.workers.runtime.runner import (
@@ -39,7 +39,7 @@ class UsageWorker:
 
     name = "Storage limit worker"
 
-    def __init__(self, files: BlockFiles, clock: Clock) -> None:
+    def __init__(self, files: PackedBlocks, clock: Clock) -> None:
         self._files = files
         self._space = files.space
         self._clock = clock

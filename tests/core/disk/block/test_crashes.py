@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from garage_lite.core.errors import BlockCorrupt, DataDirError, DiskFull
+from garage_lite.core.errors import BlockCorrupt, DataDirError, DiskFull, StorageFailed
 from tests.core.block_world import CONTENTS, ONE, TWO, World, check, heard
 from tests.core.blocks_on_disk import named
 from tests.sim.harness.loop import run
@@ -96,7 +96,7 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         world.files.fail_nth(nth, error, forever=forever)
         try:
             await world.script()
-        except DataDirError:
+        except (DataDirError, DiskFull, StorageFailed):  # the store did not open
             world.refused += 1
         calls, world.files.calls = world.files.calls, 0
         world.files.fail_if(None)
@@ -125,7 +125,7 @@ def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
         world.files.fail_nth(0, error, only=call)
         plain = CONTENTS[0]
         try:
-            await store.put(named(plain), [plain], compress=True, verify=True)
+            await store.put_batch([(named(plain), [plain])], compress=True)
         except Exception as failed:
             return type(failed).__name__
         return "stored"
@@ -226,7 +226,7 @@ def test_a_full_disk_is_refused_by_its_reserve_before_it_fails() -> None:
         await world.put(CONTENTS[0])
         assert not world.refused
         with pytest.raises(DiskFull):
-            await store.put(named(CONTENTS[1]), [CONTENTS[1]], compress=False, verify=False)
+            await store.put_batch([(named(CONTENTS[1]), [CONTENTS[1]])], compress=False)
         await world.delete(CONTENTS[0])
         assert not world.refused
 

@@ -36,7 +36,7 @@ async def test_a_replaced_directory_is_refused_until_it_is_taken_over(tmp_path: 
         await open_blocks(tmp_path, state)
     marker.write_bytes(b"")
     blocks = await open_blocks(tmp_path, state)
-    await blocks.put(named(b"x"), [b"x"], compress=False, verify=False)
+    await blocks.put_batch([(named(b"x"), [b"x"])], compress=False)
     assert await (await open_blocks(tmp_path, state)).get(named(b"x")) == b"x"
 
 
@@ -51,7 +51,7 @@ async def test_swapped_mounts_are_recognised(tmp_path: Path) -> None:
     state = MemoryState()
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
     block = named(b"x")
-    await blocks.put(block, [b"x"], compress=False, verify=False)
+    await blocks.put_batch([(block, [b"x"])], compress=False)
     home = blocks.home(block)
     (tmp_path / "d").rename(tmp_path / "x")
     (tmp_path / "e").rename(tmp_path / "d")
@@ -125,7 +125,7 @@ async def test_the_folders_of_a_block_are_synced_until_they_are_durable(tmp_path
 
     async def syncs(text: bytes) -> int:
         before = files.synced
-        await blocks.put(named(text), [text], compress=False, verify=False)
+        await blocks.put_batch([(named(text), [text])], compress=False)
         return files.synced - before
 
     assert [await syncs(text) for text in contents[:2]] == [3, 2]

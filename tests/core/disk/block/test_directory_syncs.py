@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from garage_lite.core.disk.block.directories import DirectorySyncs
+from garage_lite.core.disk.block.files import DirectorySyncs
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 

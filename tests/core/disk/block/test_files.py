@@ -10,9 +10,11 @@ import zstandard
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
-from garage_lite.core.disk.block.blocking_io import CACHED_FILES_MAX, BlockCopy
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions, FileCheckResult
+from garage_lite.core.disk.block.blocking_io import BlockCopy
+from garage_lite.core.disk.block.context import BlockOptions, FileCheckResult
+from garage_lite.core.disk.block.file_writer import CACHED_FILES_MAX
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
 from garage_lite.core.ids import BlockHash
 from tests.core.blocks_on_disk import (
@@ -24,6 +26,7 @@ from tests.core.blocks_on_disk import (
     named,
     noise,
     open_blocks,
+    open_on_trial,
 )
 
 TEXT = b"a line that says little\n" * 4000
@@ -31,14 +34,14 @@ A = noise(1)
 B = noise(2)
 
 
-async def put(blocks: BlockFiles, content: bytes, compress: bool = True) -> BlockHash:
+async def put(blocks: PackedBlocks, content: bytes, compress: bool = True) -> BlockHash:
     block = named(content)
     parts = [content[at : at + 1000] for at in range(0, len(content), 1000)]
-    await blocks.put(block, parts, compress=compress, verify=True)
+    await blocks.put_batch([(block, parts)], compress=compress)
     return block
 
 
-async def copies(blocks: BlockFiles) -> list[BlockCopy]:
+async def copies(blocks: PackedBlocks) -> list[BlockCopy]:
     found = []
     for directory in blocks.directories:
         leaf = 0
@@ -48,14 +51,12 @@ async def copies(blocks: BlockFiles) -> list[BlockCopy]:
     return found
 
 
-async def test_a_block_is_read_back_whole_and_in_ranges(tmp_path: Path) -> None:
+async def test_a_block_is_read_back(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     for content in (A, TEXT, b"x"):
         block = await put(blocks, content)
         assert blocks.has(block)
         assert await blocks.get(block) == content
-        assert await blocks.get_range(block, 5, 50) == content[5:50]
-        assert await blocks.get_range(block, 0, None) == content
     stored = files_of(tmp_path)
     assert stored[named(A).hex()] == A
     assert len(stored[named(TEXT).hex() + ".zst"]) < len(TEXT) / 10
@@ -66,7 +67,7 @@ async def test_a_block_is_read_back_whole_and_in_ranges(tmp_path: Path) -> None:
 
 async def test_threads_of_its_own(tmp_path: Path) -> None:
     """The store works as in a node: real threads, concurrent blocks, and a close that waits."""
-    blocks = await BlockFiles.open(
+    blocks = await open_on_trial(
         LocalFiles(), [DataDirectory(f"{tmp_path}/d")], MemoryState(), SeededEntropy()
     )
     contents = [noise(seed, 70_000) + TEXT for seed in range(24)]
@@ -89,7 +90,7 @@ async def test_compression_can_be_declined(tmp_path: Path) -> None:
 async def test_content_that_is_not_the_blocks_is_not_stored(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     with pytest.raises(BlockCorrupt):
-        await blocks.put(named(A), [B], compress=True, verify=True)
+        await blocks.put_stored(named(A), StoredBlock(False, [B]), verify=True)
     assert not blocks.has(named(A)) and not files_of(tmp_path)
 
 
@@ -146,7 +147,7 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
     async def tell(block: BlockHash) -> None:
         told.append(block)
 
-    blocks.on_corrupt = tell
+    blocks.context.on_corrupt = tell
     block = await put(blocks, content)
     (name,) = files_of(tmp_path)
     rotten = damage(find(tmp_path, name))
@@ -246,7 +247,7 @@ async def test_a_read_only_directory_is_read_and_emptied_by_nobody(tmp_path: Pat
     state = MemoryState()
     block = await put(await open_blocks(tmp_path, state), A)
     wanted = [DataDirectory(f"{tmp_path}/d", None, True), DataDirectory(f"{tmp_path}/e")]
-    blocks = await BlockFiles.open(LocalFiles(), wanted, state, state.entropy)
+    blocks = await open_on_trial(LocalFiles(), wanted, state, state.entropy)
     assert await blocks.get(block) == A
     await blocks.delete(block)
     assert blocks.has(block)
@@ -305,7 +306,7 @@ async def test_a_rotten_file_is_not_moved(tmp_path: Path) -> None:
 
 
 async def test_a_cancelled_put_keeps_its_lock_until_it_ended(tmp_path: Path) -> None:
-    blocks = await BlockFiles.open(
+    blocks = await open_on_trial(
         LocalFiles(),
         [DataDirectory(f"{tmp_path}/d")],
         MemoryState(),

@@ -2,36 +2,55 @@
 
 from __future__ import annotations
 
-from blake3 import blake3
-from hypothesis import given
-from hypothesis import strategies as st
+import asyncio
 
-from garage_lite.core.disk.block.files import SMALL_BLOCK_BYTES_MAX, SmallBlockCache
-from garage_lite.core.ids import BlockHash
+import pytest
 
-
-def name(number: int) -> BlockHash:
-    return BlockHash(blake3(bytes([number])).digest())
-
-
-@given(st.lists(st.tuples(st.sampled_from(["put", "get", "drop"]), st.integers(0, 9))))
-def test_it_holds_what_was_used_last(steps: list[tuple[str, int]]) -> None:
-    blocks, order = SmallBlockCache(100), list[int]()
-    for step, number in steps:
-        if step == "get":
-            assert blocks.get(name(number)) == (bytes(number * 5) if number in order else None)
-            order = [n for n in order if n != number] + [number] * (number in order)
-        elif step == "drop":
-            blocks.drop(name(number))
-            order = [n for n in order if n != number]
-        else:
-            blocks.put(name(number), bytes(number * 5))
-            order = [n for n in order if n != number] + [number]
-            while sum(order) * 5 > 100:
-                del order[0]
+from garage_lite.core.disk.block.context import SMALL_BLOCK_BYTES_MAX
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.errors import BlockMissing
+from garage_lite.core.lsm.cache import ByteCache
+from tests.core.blocks_on_disk import named, noise
+from tests.core.pack_world import packed_blocks
 
 
-def test_big_ones_are_left_to_the_system() -> None:
-    blocks = SmallBlockCache(10 * SMALL_BLOCK_BYTES_MAX)
-    blocks.put(name(1), bytes(SMALL_BLOCK_BYTES_MAX + 1))
-    assert blocks.get(name(1)) is None
+@pytest.fixture(params=[True, False], ids=["packs", "single files"])
+async def store(request, tmp_path):
+    async with packed_blocks(LocalFiles(), tmp_path, packs=request.param) as store:
+        yield store
+
+
+async def fill(store, cache_bytes, contents):
+    store.context.small_cache = ByteCache(cache_bytes)
+    await store.put_batch([(named(one), [one]) for one in contents], compress=False)
+
+
+async def is_cached(store, content):
+    before = store.context.io.read_bytes
+    assert await store.get(named(content)) == content
+    return store.context.io.read_bytes == before
+
+
+async def test_it_holds_what_was_used_last(store):
+    a, b, c = contents = [noise(seed, 1000) for seed in range(3)]
+    await fill(store, 2000, contents)
+    found = [await is_cached(store, one) for one in (a, b, a, c, a, b)]
+    assert found == [False, False, True, False, True, False]
+
+
+async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
+    content = noise(1, 1000)
+    await fill(store, 10_000, [content])
+    await asyncio.gather(*(store.get(named(content)) for _ in range(3)))
+    assert store.context.small_cache.bytes == 1000
+    await store.delete(named(content))
+    assert store.context.small_cache.bytes == 0
+    with pytest.raises(BlockMissing):
+        await store.get(named(content))
+
+
+async def test_big_ones_are_left_to_the_system(store):
+    small, big = noise(1, SMALL_BLOCK_BYTES_MAX), noise(2, SMALL_BLOCK_BYTES_MAX + 1)
+    await fill(store, 10 * SMALL_BLOCK_BYTES_MAX, [small, big])
+    found = [await is_cached(store, one) for one in (small, big, small, big)]
+    assert found == [False, False, True, False]

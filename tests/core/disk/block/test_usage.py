@@ -9,15 +9,15 @@ import pytest
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
-from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.ids import BlockHash
-from tests.core.blocks_on_disk import MemoryState, noise
+from tests.core.blocks_on_disk import MemoryState, noise, open_on_trial
 
 
-async def opened(path: Path, state: MemoryState) -> BlockFiles:
-    return await BlockFiles.open(LocalFiles(), [DataDirectory(str(path))], state, state.entropy)
+async def opened(path: Path, state: MemoryState) -> PackedBlocks:
+    return await open_on_trial(LocalFiles(), [DataDirectory(str(path))], state, state.entropy)
 
 
 def block(number: int) -> BlockHash:
@@ -25,8 +25,8 @@ def block(number: int) -> BlockHash:
     return BlockHash(bytes([number % 2, number % 3, number]) + bytes(29))
 
 
-async def put(files: BlockFiles, number: int) -> None:
-    await files.put(block(number), [noise(number, 300 * number + 1)], compress=False, verify=False)
+async def put(files: PackedBlocks, number: int) -> None:
+    await files.put_batch([(block(number), [noise(number, 300 * number + 1)])], compress=False)
 
 
 def on_disk(path: Path) -> int:

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_index import location_row
+from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.errors import DataDirError, NodeError, StartupError
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Removal
@@ -73,7 +74,7 @@ class World:
     async def _put(self, content):
         self.files.mark(("putting", content))
         with self._may_fail():
-            await self.store.put(named(content), [content], compress=True, verify=False)
+            await self.store.put_batch([(named(content), [content])], compress=True)
             self.files.mark(("put", content))
 
     async def put_batch(self, contents):
@@ -153,7 +154,7 @@ async def deletes_during_a_move(world):
         await world.put_batch(SMALL)
     async with world.running() as store:
         await world.delete(*SMALL[::2])
-        appender = store.compaction._packs.appender
+        appender = store.packs.appender
         original = appender.submit
 
         def submit(job, **options):
@@ -214,13 +215,13 @@ async def conversion(world):
         await world.put(*CONTENTS[:3], CONTENTS[-1])
     async with world.running() as store:
         copies = await world.copies()
-        await store.convert(store.directories[0], copies[:2])
+        await convert(store, store.directories[0], copies[:2])
         await asyncio.gather(
-            store.convert(store.directories[0], copies[2:]),
+            convert(store, store.directories[0], copies[2:]),
             world.put(CONTENTS[0], CONTENTS[4]),
             world.delete(CONTENTS[2]),
         )
-        await store.finish_conversion()
+        await finish_conversion(store)
 
 
 async def rescan(world):

@@ -76,10 +76,10 @@ def truncating_first(original):
 
 
 def removing_once_read(original):
-    def read_stored(io, copy):
-        stored = original(io, copy)
-        if copy.location is None:
-            io.remove(copy)
+    def read_stored(io, copy, *, sync=False):
+        stored = original(io, copy, sync=sync)
+        if copy.location is None and not sync:  # a put that finds the file syncs it
+            io.files.remove(copy.path)
         return stored
 
     return read_stored

@@ -10,8 +10,9 @@ import pytest
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import HEADER_BYTES, pack_path
-from garage_lite.core.disk.block.files import FileCheckResult
+from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFile, LocalFiles
+from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
 from tests.core.blocks_on_disk import named, noise
 from tests.core.pack_world import compact_once, maintain, packed_blocks
@@ -21,7 +22,7 @@ FILES = LocalFiles()
 
 async def put(store, *contents):
     await asyncio.gather(
-        *(store.put(named(one), [one], compress=True, verify=True) for one in contents)
+        *(store.put_batch([(named(one), [one])], compress=True) for one in contents)
     )
 
 
@@ -249,8 +250,8 @@ async def test_single_files_are_read_and_converted(tmp_path):
         await put(store, *contents)
         assert not packs(tmp_path), "they are deduplicated"
         await assert_stored(store, contents)
-        assert await store.convert(store.directories[0], await walk(store)) == len(contents)
-        await store.finish_conversion()
+        assert await convert(store, store.directories[0], await walk(store)) == len(contents)
+        await finish_conversion(store)
         assert not store.has_single_files and not list(tmp_path.glob("data/??"))
         await assert_stored(store, contents)
 

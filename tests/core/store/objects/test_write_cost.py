@@ -91,7 +91,7 @@ async def test_a_rejected_upload_queues_its_single_file_for_deletion(w):
 
 
 async def test_an_upload_waits_for_a_deletion_that_has_begun(w):
-    await w.files.put(HASH, [CONTENT], compress=False, verify=True)
+    await w.files.put_batch([(HASH, [CONTENT])], compress=False)
     async with w.blocks.store.locks.hold(HASH):
         put = asyncio.create_task(w.put(b"key", CONTENT))
         while not (w.blocks.store.leases.held(HASH) or put.done()):  # noqa: ASYNC110

@@ -17,7 +17,7 @@ from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.files import BlockOptions
+from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
@@ -116,7 +116,7 @@ class Node:
             complete=lambda block: node.complete,
         )
         node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate, always_used)
-        blocks.on_corrupt = node.store.queue_resync
+        blocks.context.on_corrupt = node.store.queue_resync
         return node
 
     async def close(self) -> None:
@@ -145,7 +145,7 @@ class Node:
         block = named(plain)
         async with self.store.locks.hold(block):
             await self.refer(block, data)
-            await self.store.files.put(block, [plain], compress=True, verify=False)
+            await self.store.files.put_batch([(block, [plain])], compress=True)
         return block
 
     async def refer(self, block: BlockHash, data: int) -> None:
@@ -159,7 +159,7 @@ class Node:
 
     async def orphan(self, plain: bytes) -> BlockHash:
         """Write a block that no row refers to."""
-        await self.store.files.put(named(plain), [plain], compress=False, verify=False)
+        await self.store.files.put_batch([(named(plain), [plain])], compress=False)
         return named(plain)
 
     def position(self, block: BlockHash) -> tuple[str, int]:

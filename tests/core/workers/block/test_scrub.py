@@ -38,7 +38,7 @@ def scrub_of(node: Node, enabled: bool = True) -> ScrubWorker:
         await node.store.queue_resync(block)
         await scrub.count_damage()
 
-    node.store.files.on_corrupt = damaged
+    node.store.files.context.on_corrupt = damaged
     return scrub
 
 

@@ -84,9 +84,9 @@ async def test_a_disk_whose_writes_fail(lone, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(LocalFile, "write_at", fail)
         with pytest.raises(StorageFailed):
-            await files.put(BLOCK, [CONTENT], compress=False, verify=False)
+            await files.put_batch([(BLOCK, [CONTENT])], compress=False)
     assert await verdicts(lone.context) == ({"disk_failed"}, "degraded", "warn")
-    await files.put(BLOCK, [CONTENT], compress=False, verify=False)
+    await files.put_batch([(BLOCK, [CONTENT])], compress=False)
     assert await verdicts(lone.context) == ALL_WELL
 
 

@@ -28,9 +28,10 @@ __all__ = ["lone"]
 CORE: Final = "garage_lite.core."
 FOR_THREADS: Final = {
     "block.placement",
+    "disk.block.context",
     "disk.block.directories",
-    "disk.block.files",
     "disk.fs.files",
+    "disk.pack.store",
     "health.conditions",
     "text.normalize",
     "wire.pairing.wordlist",

@@ -1,0 +1,163 @@
+"""What the packs and the single files of one block store share: threads, counters and damage.
+
+Recently read small blocks are cached in memory after verification. A website page is a typical
+example: it is requested repeatedly, and waking a thread to read it costs more than the rest of the
+request. Large blocks are left to the operating system's page cache.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Executor
+from dataclasses import dataclass
+from enum import Enum
+from functools import partial
+from typing import Final, TypeVar
+
+from garage_lite.core.block.pack_format import PACK_BYTES
+from garage_lite.core.block.space import PAGE_BYTES
+from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockIo
+from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.block.jobs import run_job, timed
+from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.errors import NodeError
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BLOCK_BYTES
+from garage_lite.core.lsm.cache import ByteCache
+from garage_lite.core.metrics import Histogram
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
+_UNREADABLE_MAX: Final = 10_000
+READ_ATTEMPTS: Final = 8
+"""Maximum number of corrupt copies of one block that a read encounters before it fails."""
+
+
+@dataclass(frozen=True, slots=True)
+class BlockOptions:
+    """Options for storing blocks."""
+
+    fsync: bool = True
+    level: int | None = 1
+    """zstd compression level, or None to store all blocks uncompressed."""
+    reserve_bytes: int | None = None
+    """Space to keep free on each file system. None means 1% of its size, at most 1 GiB."""
+    node: str = "-"
+    """Name of this node in marker files."""
+    reads_max: int = 16
+    threads: int = 4
+    """Number of writer threads, and also of reader threads."""
+    pack_bytes: int = PACK_BYTES
+
+
+@dataclass(slots=True)
+class BlockCounts:
+    """Counters since startup. Byte counts refer to uncompressed content, except `stored_bytes`."""
+
+    written: int = 0
+    written_bytes: int = 0
+    stored_bytes: int = 0
+    read: int = 0
+    read_bytes: int = 0
+    deleted: int = 0
+    moved: int = 0
+    corrupted: int = 0
+    vanished: int = 0
+    """Blocks that were found to be gone from the disk."""
+
+
+class FileCheckResult(Enum):
+    """Result of scrubbing one file."""
+
+    GOOD = "good"
+    GONE = "gone"
+    CORRUPT = "corrupt"
+    """The file was quarantined by this check."""
+    QUARANTINED = "aside"
+    """The file was quarantined earlier and is still the only copy."""
+    HEALED = "healed"
+    """The file was quarantined earlier. It now matches and was restored, or a good copy made it
+    redundant."""
+
+
+class BlockContext:
+    """The state of a block store that does not depend on the format of a block's copy."""
+
+    def __init__(
+        self,
+        io: BlockIo,
+        state: SmallState,
+        used_bytes: Callable[[], int],
+        options: BlockOptions,
+        pool: Executor | None,
+    ) -> None:
+        self.io = io
+        self.counts = BlockCounts()
+        self.read_times, self.write_times = Histogram(), Histogram()
+        self.on_corrupt: Callable[[BlockHash], Awaitable[None]] | None = None
+        """Callback that queues a block for resync after its file was quarantined or could not be
+        read."""
+        self.unreadable: set[BlockHash] = set()
+        """Blocks whose files could not be read. The files are kept, since the error may be
+        transient, but the blocks count as missing until they are read or written successfully."""
+        self.small_cache: ByteCache[bytes] = ByteCache(0)
+        """The cache is disabled unless the server enables it, so that simulated nodes always read
+        their disks."""
+        names = () if pool else ("block-write", "block-read")
+        self._owned = [ThreadPool(options.threads, name) for name in names]
+        self.writers: Executor = pool or self._owned[0]
+        self._readers: Executor = pool or self._owned[1]
+        self.reads = asyncio.Semaphore(options.reads_max)
+        self.space = StorageSpace(
+            state, options.node[:16], used_bytes, lambda: self.read(io.is_low)
+        )
+        self.space.check_disks = lambda: self.read(partial(io.check_room, BLOCK_BYTES + PAGE_BYTES))
+
+    async def close(self) -> None:
+        """Wait for the jobs in flight."""
+        loop = asyncio.get_running_loop()
+        for pool in self._owned:
+            await loop.run_in_executor(None, pool.shutdown)
+
+    async def write(self, job: Callable[[], T], what: str) -> T:
+        return await run_job(self.writers, job, what)
+
+    async def read(self, job: Callable[[], T]) -> T:
+        return await run_job(self._readers, job, "a block can't be read")
+
+    async def read_blocks(self, job: Callable[[], T]) -> T:
+        """Like `read`, for a job that is timed and counts against `reads_max`."""
+        with timed(self.read_times, "block read"):
+            async with self.reads:
+                return await self.read(job)
+
+    def cache_if_small(self, block: BlockHash, content: bytes) -> None:
+        """Blocks are content-addressed, so a cached one is never stale."""
+        if len(content) <= SMALL_BLOCK_BYTES_MAX:
+            self.small_cache.drop(block)  # a concurrent read may have cached it
+            self.small_cache.put(block, content, len(content))
+
+    async def note_unreadable(self, block: BlockHash, error: NodeError) -> None:
+        """If a read failed because of a media error, have the block rewritten from another node's
+        copy."""
+        cause = error.__cause__
+        if not isinstance(cause, OSError) or cause.errno not in DISK_ERRNOS:
+            return
+        if block not in self.unreadable and len(self.unreadable) < _UNREADABLE_MAX:
+            self.unreadable.add(block)
+            log.error("the disk can't read block %s", block.hex())
+            await self.report_corrupt(block)
+
+    async def report_corrupt(self, block: BlockHash) -> None:
+        if self.on_corrupt is None:
+            return
+        try:
+            await self.on_corrupt(block)
+        except NodeError as error:
+            log.error("block %s could not be queued for repair: %s", block.hex(), error.message)

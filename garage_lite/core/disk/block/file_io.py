@@ -1,0 +1,312 @@
+"""Blocking operations on single files, except for writing them. OSError propagates.
+
+The rules of `blocking_io.py` for threads apply.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, suppress
+from typing import Final, NamedTuple, TypeVar
+
+from garage_lite.core.block.format import (
+    LEAVES,
+    LEAVES_PER_FOLDER,
+    BlockName,
+    folder_path,
+    leaf_of,
+    leaf_path,
+    parse_name,
+)
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
+from garage_lite.core.disk.block.blocking_io import (
+    BlockCopy,
+    BlockIo,
+    CorruptCopy,
+    UnreadableFolder,
+)
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.block.usage import BlockUsage
+from garage_lite.core.errors import BlockMissing
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Files
+
+T = TypeVar("T")
+
+_RECOUNT_LEAVES: Final = 16
+"""Leaves measured per job of a recount, so that it does not keep a thread from reads for long."""
+_HEX: Final = frozenset("0123456789abcdef")
+
+
+class UnsyncedChange(NamedTuple):
+    """A change that becomes durable once the directories in `paths` are synced."""
+
+    directory: BlockDirectory
+    paths: list[str]
+    leaf: int
+    stored_bytes: int = 0
+    is_removal: bool = False
+    """Another removal may delete the leaf directory before it is synced."""
+
+
+class Leaves:
+    """The leaf directories of one data directory, and which of them are known to be durable."""
+
+    def __init__(self, files: Files, path: str) -> None:
+        self._files = files
+        self._path = path
+        self._durable = bytearray(LEAVES)
+
+    def make(self, leaf: int) -> None:
+        """Ensure that a leaf directory exists."""
+        if not self._durable[leaf]:
+            self._files.make_directory(leaf_path(self._path, leaf))
+
+    def unsynced_parents(self, leaf: int) -> list[str]:
+        """Return the directories that must be synced to make a leaf directory itself durable."""
+        if self._durable[leaf]:
+            return []
+        folder = folder_path(self._path, leaf)
+        return [folder] if 1 in self._durable[_sibling_leaves(leaf)] else [folder, self._path]
+
+    def mark_durable(self, leaf: int) -> None:
+        self._durable[leaf] = 1
+
+    def remove_if_empty(self, leaf: int) -> bool:
+        """Remove a leaf directory that has no files, and return whether it is gone."""
+        try:
+            self._files.remove_directory(leaf_path(self._path, leaf))
+        except OSError as error:
+            if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+                return False
+            if error.errno != errno.ENOENT:
+                raise
+        self._durable[leaf] = 0
+        return True
+
+    def invalidate(self, leaf: int) -> None:
+        """Forget that a leaf and its siblings are durable, after a write to the leaf failed.
+
+        The leaf directory or its parent may have been removed.
+        """
+        self._durable[_sibling_leaves(leaf)] = bytes(LEAVES_PER_FOLDER)
+
+
+def _sibling_leaves(leaf: int) -> slice:
+    """Return the range of all leaves that have the same parent directory as this one."""
+    first = leaf - leaf % LEAVES_PER_FOLDER
+    return slice(first, first + LEAVES_PER_FOLDER)
+
+
+class SingleFileIo:
+    """The single files in several data directories."""
+
+    def __init__(self, io: BlockIo) -> None:
+        self.usage = BlockUsage()
+        self.leaves = {each: Leaves(io.files, each.path) for each in io.directories.values()}
+        self._io = io
+        self._files = io.files
+
+    # --- lookup
+
+    def candidates(self, block: BlockHash) -> Iterator[BlockCopy]:
+        """Yield the possible locations of a block's files, most likely first."""
+        for id in self._io.placement.search_order(block, self._io.directories):
+            directory = self._io.directories[id]
+            yield BlockCopy(directory, BlockName(block))
+            yield BlockCopy(directory, BlockName(block, compressed=True))
+
+    def copies(self, block: BlockHash) -> list[BlockCopy]:
+        return [copy for copy in self.candidates(block) if self._files.exists(copy.path)]
+
+    def fetch(
+        self, block: BlockHash, read: Callable[[BlockCopy], T], skip: Sequence[BlockCopy] = ()
+    ) -> T:
+        """Return the result of `read` for the first readable copy that is not in `skip`.
+
+        The search runs twice, because one pass can miss a block that is being moved. Raises
+        CorruptCopy for the first corrupt copy, BlockMissing, StorageFailed (a directory is
+        unmounted), OSError.
+        """
+        unreadable: OSError | None = None
+        for _ in range(2):
+            for copy in self.candidates(block):
+                if copy in skip:
+                    continue
+                try:
+                    return read(copy)
+                except FileNotFoundError:
+                    continue
+                except OSError as error:
+                    unreadable = error
+        if unreadable is not None:
+            raise unreadable
+        self._io.check_mounted()
+        raise BlockMissing(f"block {block.hex()} is not on this node")
+
+    # --- quarantining and removing
+
+    def quarantine(self, copy: BlockCopy) -> bool:
+        """Read a copy again and quarantine it if it is still corrupt.
+
+        Return False if it is good, missing or in a read-only directory.
+        """
+        try:
+            self._io.read(copy)
+        except FileNotFoundError:
+            return False
+        except CorruptCopy:
+            pass
+        else:
+            return False
+        if copy.directory.read_only:
+            return False
+        quarantined = BlockCopy(copy.directory, copy.name._replace(corrupted=True))
+        with self.changing(copy, quarantined):
+            self._files.rename(copy.path, quarantined.path)
+        return True
+
+    def restore(self, copy: BlockCopy) -> bool:
+        """Read a quarantined file again and restore it if it matches its hash. Return whether it
+        did."""
+        try:
+            self._io.read(copy)
+        except CorruptCopy:
+            return False
+        restored = BlockCopy(copy.directory, copy.name._replace(corrupted=False))
+        with self.changing(copy, restored):
+            self._files.rename(copy.path, restored.path)
+        return True
+
+    def remove(self, *copies: BlockCopy) -> UnsyncedChange:
+        """Remove those of a block's files in one directory that exist, and then an empty leaf.
+
+        A directory must be synced either way, because an earlier removal may have stopped before
+        the sync.
+        """
+        directory, leaf = copies[0].directory, leaf_of(copies[0].name.block)
+        with self.changing(*copies):
+            for copy in copies:
+                with suppress(FileNotFoundError):
+                    self._files.remove(copy.path)
+            is_gone = self.leaves[directory].remove_if_empty(leaf)
+        changed = (folder_path if is_gone else leaf_path)(directory.path, leaf)
+        return UnsyncedChange(directory, [changed] if self._io.fsync else [], leaf, is_removal=True)
+
+    def remove_all(self, block: BlockHash) -> list[UnsyncedChange]:
+        """Remove every file of a block, including quarantined ones, except in read-only
+        directories."""
+        self._io.check_mounted()
+        names = [
+            BlockName(block, compressed=is_compressed, corrupted=is_corrupted)
+            for is_compressed in (False, True)
+            for is_corrupted in (True, False)
+        ]
+        return [
+            self.remove(*(BlockCopy(directory, name) for name in names))
+            for directory in self._io.directories.values()
+            if not directory.read_only
+            and self._files.exists(folder_path(directory.path, leaf_of(block)))
+        ]
+
+    def remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
+        """Remove a leaf directory if it is empty. The removal need not be durable."""
+
+        def measure() -> int:
+            return PAGE_BYTES * self._files.exists(leaf_path(directory.path, leaf))
+
+        with self.usage.changing(leaf, measure):
+            self.leaves[directory].remove_if_empty(leaf)
+
+    def has_folders(self) -> bool:
+        """Return whether any data directory has a folder for single files."""
+        return any(folder_numbers(self._files, each.path) for each in self._io.directories.values())
+
+    def remove_empty_folders(self, directory: BlockDirectory) -> None:
+        """Remove the first-level folders that are empty. The removal need not be durable."""
+        for folder in folder_numbers(self._files, directory.path):
+            first = folder * LEAVES_PER_FOLDER
+            with self.usage.changing(first, lambda: 0):
+                if not self._files.names(folder_path(directory.path, first)):
+                    self._files.remove_directory(folder_path(directory.path, first))
+                    self.leaves[directory].invalidate(first)
+
+    # --- walking
+
+    def next_leaf(self, directory: BlockDirectory, leaf: int) -> tuple[int, list[BlockCopy]] | None:
+        """Return the number and block files of the first leaf directory at or after `leaf`.
+
+        Raises UnreadableFolder, StorageFailed (the data directory is unmounted), OSError.
+        """
+        directory.check_mounted()
+        for folder in folder_numbers(self._files, directory.path, leaf // LEAVES_PER_FOLDER):
+            first = folder * LEAVES_PER_FOLDER
+            number = first + LEAVES_PER_FOLDER - 1
+            path = folder_path(directory.path, first)
+            try:
+                for last in folder_numbers(self._files, path, max(leaf - first, 0)):
+                    number = first + last
+                    path = leaf_path(directory.path, number)
+                    parsed = [parse_name(text) for text in self._names_in_leaf(path)]
+                    return number, [
+                        BlockCopy(directory, name) for name in parsed if name is not None
+                    ]
+            except OSError as error:
+                raise UnreadableFolder(path, number) from error
+        return None
+
+    def _names_in_leaf(self, path: str) -> list[str]:
+        try:
+            return self._files.names(path)
+        except FileNotFoundError:  # Its last block was just deleted.
+            return []
+
+    # --- counting
+
+    def changing(self, *copies: BlockCopy) -> AbstractContextManager[None]:
+        """Return the context in which files of one leaf, and the leaf itself, may be changed."""
+        leaf = leaf_of(copies[0].name.block)
+
+        def measure() -> int:
+            if not self._files.exists(leaf_path(copies[0].directory.path, leaf)):
+                return 0
+            return PAGE_BYTES + sum(self._allocated(copy.path) for copy in copies)
+
+        return self.usage.changing(leaf, measure)
+
+    def _allocated(self, path: str) -> int:
+        try:
+            return allocated_bytes(self._files.file_size(path))
+        except FileNotFoundError:
+            return 0
+
+    def begin_recount(self, folder: int) -> None:
+        """Start to recount a top-level folder in all directories. Raises StorageFailed, OSError."""
+        first = folder * LEAVES_PER_FOLDER
+        paths = [folder_path(each.path, first) for each in self._io.directories.values()]
+
+        def leaves() -> Iterator[int]:
+            for path in filter(self._files.exists, paths):
+                yield from (first + last for last in folder_numbers(self._files, path))
+
+        self._io.check_mounted()
+        self.usage.begin_recount(folder, leaves)
+
+    def continue_recount(self) -> bool:
+        """Measure some more leaves, and return whether the folder is done. Raises OSError."""
+        return any(self.usage.continue_recount(self._leaf_bytes) for _ in range(_RECOUNT_LEAVES))
+
+    def _leaf_bytes(self, leaf: int) -> int:
+        paths = [leaf_path(each.path, leaf) for each in self._io.directories.values()]
+        return sum(
+            PAGE_BYTES + sum(self._allocated(f"{path}/{name}") for name in self._files.names(path))
+            for path in filter(self._files.exists, paths)
+        )
+
+
+def folder_numbers(files: Files, path: str, least: int = 0) -> list[int]:
+    """Return the numbers of the two-digit hexadecimal subdirectories of `path`, from `least` on."""
+    names = [name[:2] for name in files.names(path) if len(name) == 3]
+    numbers = [int(digits, 16) for digits in names if _HEX.issuperset(digits)]
+    return [number for number in numbers if number >= least]

@@ -1,0 +1,243 @@
+"""Writes single files. The store imports this module when it first has one to write.
+
+That happens while an update can still be rolled back to a release without packs, and afterwards
+only for a block whose file has not been converted yet.
+
+A block is written to a temporary file, synced and renamed into place. It is acknowledged once its
+directory is synced too, so a block's name never refers to partial content. A failed write, sync or
+close is never retried and then acknowledged.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from functools import partial
+from itertools import count
+from typing import Final
+
+from garage_lite.core.block.format import BlockName, StoredBlock, leaf_of, leaf_path
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
+from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockCopy, CorruptCopy
+from garage_lite.core.disk.block.context import BlockContext
+from garage_lite.core.disk.block.directories import TEMPORARY, BlockDirectory
+from garage_lite.core.disk.block.file_io import UnsyncedChange
+from garage_lite.core.disk.block.files import SingleFiles
+from garage_lite.core.disk.block.jobs import timed
+from garage_lite.core.disk.block.writes import (
+    BATCH_ROOM_FACTOR,
+    BlockWrite,
+    PlainBlocks,
+    StoredBlocks,
+)
+from garage_lite.core.errors import DiskFull
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.core.table.schema import Update
+
+log = logging.getLogger(__name__)
+
+CACHED_FILES_MAX: Final = 32
+"""Number of newly written files left in the page cache, since uploads are often read back at
+once."""
+
+_Put = tuple[BlockHash, int, Callable[[], UnsyncedChange]]
+"""A block, its size as given, and the blocking function that stores it."""
+
+
+class SingleFileWriter(BlockWrite):
+    """Each file is durable and part of the store at once, so all writes share one instance."""
+
+    def __init__(self, context: BlockContext, single: SingleFiles) -> None:
+        self._context = context
+        self._single = single
+        self._io = context.io
+        self._files = context.io.files
+        self._serial = count()
+        self._cached: deque[str] = deque()
+        """Paths of recently written files, oldest first."""
+
+    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
+        puts: list[_Put] = []
+        for block, parts in blocks:
+            size, prepare = (
+                sum(map(len, parts)),
+                partial(self._io.prepare, parts, compress=compress),
+            )
+            puts.append((block, size, partial(self._put, block, size, prepare)))
+        if self._context.space.fits(BATCH_ROOM_FACTOR * _needed_bytes(puts)):
+            await self._store(puts, " or a later one of its upload")
+        else:
+            for put in puts:
+                await self._store([put])
+
+    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
+        def put(block: BlockHash, stored: StoredBlock) -> UnsyncedChange:
+            if verify:
+                self._io.verify(block, stored)
+            return self._put(block, stored.size, lambda: stored)
+
+        for block, stored in blocks:
+            await self._store([(block, stored.size, partial(put, block, stored))])
+
+    async def sync(self) -> None:
+        return
+
+    def rows(self) -> list[Update]:
+        return []
+
+    def close(self) -> None:
+        return
+
+    async def _store(self, puts: Sequence[_Put], others: str = "") -> None:
+        """Store blocks with one round of syncs. After an error, some may exist unsynced."""
+        context, space = self._context, self._context.space
+        first, needed = puts[0][0], _needed_bytes(puts)
+        distinct = {block: put for block, _, put in puts}
+        with timed(context.write_times, "block write", len(puts)):
+            async with self._single.locks.hold(*distinct):
+                if not space.fits(needed) and not self._single.is_stored(first):
+                    raise space.limit_error()
+                try:
+                    with space.reserve(needed):
+                        done = await context.write(
+                            lambda: [put() for put in distinct.values()],
+                            f"block {first.hex()}{others} was not stored",
+                        )
+                except DiskFull as error:
+                    raise space.disk_error(error.message) from error
+                await self._single.sync_changes(done)
+        context.unreadable.difference_update(distinct)
+        context.counts.written += len(puts)
+        context.counts.written_bytes += sum(size for _, size, _ in puts)
+        context.counts.stored_bytes += sum(change.stored_bytes for change in done)
+
+    async def move(self, copy: BlockCopy, home: BlockDirectory) -> bool:
+        """Implement `move_home` for a misplaced file."""
+        if copy.directory.read_only or not home.writable:
+            return False
+        single, write = self._single, self._context.write
+        try:
+            async with single.locks.hold(copy.name.block):
+                moved = await write(
+                    partial(self._copy, copy, home), f"{copy.path} could not be removed"
+                )
+                if isinstance(moved, bool):
+                    return moved
+                await single.sync_changes([moved])
+                removed = await write(partial(single.io.remove, copy), "not removed")
+                await single.sync_changes([removed])
+        except CorruptCopy:
+            await single.quarantine(copy)
+            raise
+        self._context.counts.moved += 1
+        return True
+
+    # --- blocking
+
+    def _copy(self, copy: BlockCopy, home: BlockDirectory) -> UnsyncedChange | bool:
+        if not self._files.exists(copy.path):
+            return True
+        if not home.mounted() or not home.has_room(self._files.file_size(copy.path)):
+            return False
+        return self._write(BlockCopy(home, copy.name), self._io.read_stored(copy).buffers)
+
+    def _put(
+        self, block: BlockHash, size: int, prepare: Callable[[], StoredBlock]
+    ) -> UnsyncedChange:
+        """Ensure that a good, synced copy exists. The caller must still sync its directories."""
+        present = self._good_copy(block)
+        if present is not None:
+            return self._unsynced(present.directory, block, 0)
+        directory = self._io.choose_directory(block, size)
+        stored = prepare()
+        return self._write(
+            BlockCopy(directory, BlockName(block, stored.compressed)), stored.buffers
+        )
+
+    def _write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
+        """Write the stored bytes to a temporary file and rename it into place."""
+        try:
+            change = self._write_and_rename(copy, buffers)
+        except OSError as error:
+            if error.errno in DISK_ERRNOS:
+                copy.directory.write_error = error.strerror
+            raise
+        copy.directory.write_error = None
+        return change
+
+    def _write_and_rename(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
+        block = copy.name.block
+        leaf, leaves = leaf_of(block), self._single.io.leaves[copy.directory]
+        temporary = f"{copy.directory.path}/{TEMPORARY}/{block.hex()}-{next(self._serial)}"
+        file = self._files.open(temporary, OpenMode.CREATE)
+        try:
+            with closing(file):
+                file.write_at(0, buffers)
+                if self._io.fsync:
+                    file.sync()
+            with self._single.io.changing(copy):
+                leaves.make(leaf)
+                self._files.rename(temporary, copy.path)
+        except OSError:
+            leaves.invalidate(leaf)
+            self._discard(temporary)
+            raise
+        if self._io.fsync:
+            self._keep_cached(copy.path)
+        return self._unsynced(copy.directory, block, sum(len(buffer) for buffer in buffers))
+
+    def _keep_cached(self, path: str) -> None:
+        """Keep only the last few written files in the page cache.
+
+        Otherwise a backup would fill the memory of a small board with data that is unlikely to be
+        read soon, and evict frequently read metadata. The released pages are also reused for the
+        next blocks while they are still warm.
+
+        On a virtual machine whose host reclaims free memory, writing and syncing files was measured
+        at 0.5 to 1.2 CPU-s/GB with this eviction and 1.8 to 3.2 without. In exchange, a block that
+        is first read after its eviction comes from the disk, which costs 0.2 CPU-s/GB.
+        """
+        self._cached.append(path)
+        if len(self._cached) > CACHED_FILES_MAX:
+            with suppress(OSError):  # only a hint, and the file may have been deleted
+                self._files.uncache(self._cached.popleft())
+
+    def _discard(self, temporary: str) -> None:
+        try:
+            self._files.remove(temporary)
+        except OSError as error:
+            log.warning("%s can't be removed until the next start: %s", temporary, error.strerror)
+
+    def _unsynced(self, directory: BlockDirectory, block: BlockHash, stored: int) -> UnsyncedChange:
+        leaf = leaf_of(block)
+        if not self._io.fsync:
+            return UnsyncedChange(directory, [], leaf, stored)
+        paths = [
+            leaf_path(directory.path, leaf),
+            *self._single.io.leaves[directory].unsynced_parents(leaf),
+        ]
+        return UnsyncedChange(directory, paths, leaf, stored)
+
+    def _good_copy(self, block: BlockHash) -> BlockCopy | None:
+        """Return a copy that has just been read, verified and synced, or None. Quarantine corrupt
+        copies."""
+        for copy in self._single.io.copies(block):
+            if copy.directory.failed is not None:
+                continue
+            try:
+                self._io.read_stored(copy, sync=self._io.fsync)
+            except CorruptCopy:
+                self._single.io.quarantine(copy)
+            except OSError:
+                # The copy cannot be read or synced, so the new write replaces it.
+                continue
+            else:
+                return copy
+        return None
+
+
+def _needed_bytes(puts: Sequence[_Put]) -> int:
+    return sum(allocated_bytes(size) + PAGE_BYTES for _, size, _ in puts)
