@@ -20,10 +20,11 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+
+from tests.waiting import until
 
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
 """The command under test.
@@ -104,13 +105,12 @@ class NodeProcess:
     def start(self) -> None:
         """Start the node and wait until its S3 listener responds."""
         self.launch()
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while not self._answers():
-            assert self.process.poll() is None, f"ended at start:\n{self.log_tail()}"
-            if time.monotonic() > deadline:
+        try:
+            until(self._answers, READY_SECONDS_MAX, process=self.process, log=self.log_tail)
+        except AssertionError:
+            if self.process.poll() is None:
                 self.kill()
-                raise AssertionError(f"never became ready:\n{self.log_tail()}")
-            time.sleep(0.02)
+            raise
 
     def stop(self) -> None:
         """Stop the node with SIGTERM, and assert that it exits cleanly and in time."""

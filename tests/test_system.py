@@ -17,6 +17,7 @@ from garage_lite.system import (
     give_back_free_memory,
     raise_open_files_limit,
 )
+from tests.waiting import until_async
 
 MIB = 1 << 20
 PIECE_BYTES = 64 * 1024
@@ -67,8 +68,7 @@ async def test_garbage_is_collected_whenever_memory_has_grown(
     async with server_main._bounded_heap(), asyncio.timeout(30):
         for expected in (1, 2, 3):
             garbage = MEMORY_GARBAGE + 1
-            while garbage:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+            await until_async(lambda: not garbage)  # noqa: B023
             await asyncio.sleep(0.05)
             assert collections == expected, "memory that is in use causes no more collections"
 

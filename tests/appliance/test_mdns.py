@@ -9,8 +9,9 @@ from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.system import SystemClock
-from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes
 from tests.process import free_ports
+from tests.waiting import until_async
 
 
 def around(node: MeshNode, port: int) -> MdnsResponder:
@@ -36,7 +37,7 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
         for one in heard:
             await one.start()
         try:
-            await until(lambda: all(len(one.neighbours()) == 3 for one in heard), 30)
+            await until_async(lambda: all(len(one.neighbours()) == 3 for one in heard), 30)
             assert not any(each.running.connected() for each in members)
             await reconnect_peers(a.running, heard[0].neighbours)
             await full_mesh(members)
@@ -50,7 +51,7 @@ async def test_who_only_says_to_be_a_node_is_not_taken_for_it() -> None:
         await b.running.admission.admit(a.id)
         await a.running.connect_to(b.peer)
         await b.stop()
-        await until(lambda: not a.running.connected())
+        await until_async(lambda: not a.running.connected())
         facts = mesh_attributes(liar.running) | {"id": b.id.hex()[:8]}
         said = [
             Neighbour("liar", "liar", 80, ("127.0.0.1",), facts | {"rpc": port}, 0)

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from tests.bench.report import Processes
 from tests.process import REGION, NodeProcess, client_environment
+from tests.waiting import until
 
 GB = 10**9
 PIECE_BYTES = 10**6
@@ -52,13 +53,12 @@ def random_file(path: Path, gigabytes: float) -> str:
 
 def await_log(node: NodeProcess, pattern: str) -> str:
     """Wait until `pattern` appears in the node's log, and return the matching text."""
-    until = time.monotonic() + WORK_SECONDS_MAX
-    while time.monotonic() < until:
-        found = re.search(pattern, node.log.read_text())
-        if found is not None:
-            return found[0]
-        time.sleep(LOOK_SECONDS)
-    raise TimeoutError(f"no {pattern!r} in:\n{node.log_tail()}")
+    return until(
+        lambda: re.search(pattern, node.log.read_text()),
+        WORK_SECONDS_MAX,
+        pause=LOOK_SECONDS,
+        log=node.log_tail,
+    )[0]
 
 
 def run(directory: Path, gigabytes: float) -> None:

@@ -2,22 +2,12 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests.process import NodeProcess, without_secret
-
-JOIN_SECONDS_MAX = 120
-
-
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + JOIN_SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
+from tests.waiting import until
 
 
 @pytest.mark.timeout(600)
@@ -38,13 +28,13 @@ def test_a_node_joins_by_a_string(tmp_path: Path, admission: str) -> None:
         assert f'rpc_admission = "{admission}"' in joined.read_text()
         second.start()
         identifier = second.cli("node", "id", "-q").strip().split("@")[0]
-        until(lambda: identifier[:16] in first.cli("status"))
+        until(lambda: identifier[:16] in first.cli("status"), pause=0.2)
         for node in (first, second):
             status = node.cli("status")
             assert "FAILED" not in status
             assert len(status.splitlines()) == 4
         first.cli("node", "remove", "--yes", identifier)
-        until(lambda: identifier[:16] not in first.cli("status"))
+        until(lambda: identifier[:16] not in first.cli("status"), pause=0.2)
         until(lambda: "was removed from the cluster" in first.log_tail())
         until(lambda: "was removed from the cluster" in second.log_tail())
     finally:

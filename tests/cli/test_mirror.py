@@ -16,8 +16,9 @@ from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.system import SystemClock
 from tests.process import PROGRAM, NodeProcess
 from tests.services.transfer import proxy as faults
-from tests.services.transfer.mirror_pair import contents, until
+from tests.services.transfer.mirror_pair import contents
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
+from tests.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
 PART = b"p" * 5 * 1024 * 1024
@@ -100,7 +101,7 @@ async def test_a_mirror_survives_a_kill_raises_an_alert_and_is_removed(nodes):
         stalled = proxy.inject(faults.stall, target="partNumber=2", times=ALWAYS)
         code, shown = await cli(here, f"mirror add photos {proxy.url}/copy --every 1d", there.key)
         assert code == 0, shown
-        await until(lambda: stalled.hits)
+        await until_async(lambda: stalled.hits)
         assert (await admin(here, "ListMirrors"))["mirrors"][0]["progress"] is not None
         here.kill()
         proxy.heal()
@@ -112,9 +113,11 @@ async def test_a_mirror_survives_a_kill_raises_an_alert_and_is_removed(nodes):
         assert 'garage_lite_mirror_behind{mirror="photos"} 0' in await fetch(here, "/metrics")
 
         proxy.inject(faults.s3_error(403, "AccessDenied"), times=ALWAYS)
-        async with asyncio.timeout(120):
-            while not (await admin(here, "StartMirror", {"name": "photos"}))["isBehind"]:  # noqa: ASYNC110
-                await asyncio.sleep(0.02)
+
+        async def is_behind_after_a_run():
+            return (await admin(here, "StartMirror", {"name": "photos"}))["isBehind"]
+
+        await until_async(is_behind_after_a_run)
         assert 'garage_lite_mirror_behind{mirror="photos"} 1' in await fetch(here, "/metrics")
         assert "mirror_behind" in await fetch(here, "/v2/ListClusterTroubles")
         code, output = await cli(here, "mirror status")

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Any
 
 from tests.clients.conftest import Site, need
 from tests.process import NodeProcess, free_ports
+from tests.waiting import until
 
 DONE_SECONDS_MAX = 60
 REPORT = "report.json"
@@ -80,10 +80,13 @@ def in_chromium(
     with (home.parent / "chromium.log").open("wb") as log:
         process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        deadline = time.monotonic() + DONE_SECONDS_MAX
-        while not s3.list_objects_v2(Bucket=bucket, Prefix=REPORT)["KeyCount"]:
-            assert process.poll() is None and time.monotonic() < deadline, node.log_tail()
-            time.sleep(0.2)
+        until(
+            lambda: s3.list_objects_v2(Bucket=bucket, Prefix=REPORT)["KeyCount"],
+            DONE_SECONDS_MAX,
+            pause=0.2,
+            process=process,
+            log=node.log_tail,
+        )
     finally:
         process.terminate()
         process.wait(20)

@@ -20,10 +20,10 @@ from tests.clients.conftest import Run, Site, content, files_of, need
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application, need_fuse
 from tests.process import client_environment, free_ports
+from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
-READY_SECONDS_MAX = 120
 MIB = 2**20
 
 
@@ -143,6 +143,14 @@ def test_pyarrow(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> 
 # --- container image registry
 
 
+def responds(url):
+    try:
+        urllib.request.urlopen(url, timeout=5).close()
+    except (OSError, http.client.HTTPException):
+        return False
+    return True
+
+
 @pytest.fixture
 def registry(site: Site, bucket: str, tmp_path: Path) -> Iterator[str]:
     need("docker-registry")
@@ -157,14 +165,7 @@ def registry(site: Site, bucket: str, tmp_path: Path) -> Iterator[str]:
         )
     url = f"http://127.0.0.1:{port}/v2/"
     try:
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while True:
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                urllib.request.urlopen(url, timeout=5).close()
-                break
-            assert process.poll() is None, (tmp_path / "log").read_text()
-            assert time.monotonic() < deadline, (tmp_path / "log").read_text()
-            time.sleep(0.1)
+        until(lambda: responds(url), process=process, log=(tmp_path / "log").read_text)
         yield url
     finally:
         process.terminate()

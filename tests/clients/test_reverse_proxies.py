@@ -13,7 +13,6 @@ import os
 import socket
 import ssl
 import subprocess
-import time
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlencode, urlsplit
@@ -24,8 +23,9 @@ from botocore.config import Config
 
 from tests.clients.conftest import content, need
 from tests.clients.pages import shown
-from tests.process import READY_SECONDS_MAX, REGION, NodeProcess, free_ports
+from tests.process import REGION, NodeProcess, free_ports
 from tests.sigv4 import Signer
+from tests.waiting import until
 
 DOMAIN = "example.localhost"
 NAMES = [f"{name}.{DOMAIN}" for name in ("s3", "www", "console")]
@@ -193,10 +193,8 @@ def behind(request, tmp_path_factory):
         process = subprocess.Popen(command, env=environment, stdout=output, stderr=output)
         cleanup.callback(process.wait)
         cleanup.callback(process.kill)
-        proxy, deadline = Proxy(port, authority), time.monotonic() + READY_SECONDS_MAX
-        while not proxy.is_serving():
-            assert process.poll() is None and time.monotonic() < deadline, log.read_text()
-            time.sleep(0.05)
+        proxy = Proxy(port, authority)
+        until(proxy.is_serving, process=process, log=log.read_text)
         host = f"s3.{DOMAIN}:{port}"
         s3 = boto3.session.Session(key.access_key, key.secret_key, region_name=REGION).client(
             "s3",
@@ -252,10 +250,7 @@ def test_an_upload_is_not_buffered(behind):
     headers = {**behind.signer.sign("PUT", "/absent/key"), "Content-Length": str(5 * 2**30)}
     with contextlib.closing(behind.proxy.connect("s3")) as connection:
         connection.request("PUT", "/absent/key", b"x" * 8192, headers)
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while "/absent/key" not in behind.node.log_tail():
-            assert time.monotonic() < deadline, behind.node.log_tail()
-            time.sleep(0.05)
+        until(lambda: "/absent/key" in behind.node.log_tail(), log=behind.node.log_tail)
 
 
 def test_presigned_urls(behind):

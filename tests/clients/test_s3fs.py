@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 
 from tests.clients.conftest import NAMES, Site, content, files_of
 from tests.clients.programs import need_fuse
+from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -35,11 +35,7 @@ def mount(site: Site, bucket: str, tmp_path: Path) -> Iterator[Path]:
             ["s3fs", "-f", bucket, str(point), "-o", options], stdout=output, stderr=output
         )
         try:
-            deadline = time.monotonic() + 30
-            while not point.is_mount():
-                assert process.poll() is None, log.read_text()
-                assert time.monotonic() < deadline, log.read_text()
-                time.sleep(0.05)
+            until(point.is_mount, process=process, log=log.read_text)
             yield point
         finally:
             subprocess.run(["fusermount3", "-u", str(point)], check=False)

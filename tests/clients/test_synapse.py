@@ -18,10 +18,10 @@ from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
 from tests.process import free_ports
+from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
-READY_SECONDS_MAX = 90
 
 HOMESERVER = """\
 server_name: localhost
@@ -63,11 +63,7 @@ class Homeserver:
 
     def register(self) -> None:
         """Wait until the homeserver responds, then register a user."""
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while not self._answers():
-            assert self.process.poll() is None, self.log.read_text()
-            assert time.monotonic() < deadline, self.log.read_text()
-            time.sleep(0.2)
+        until(self._answers, pause=0.2, process=self.process, log=self.log.read_text)
         auth = {"auth": {"type": "m.login.dummy"}, "username": "u", "password": "a password"}
         answer = self.call("POST", "/_matrix/client/v3/register", json.dumps(auth).encode())
         self.token = json.loads(answer)["access_token"]

@@ -15,6 +15,7 @@ from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.power import disk
 from tests.durability.small_disk import free_bytes
 from tests.process import NodeProcess
+from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -65,9 +66,8 @@ def test_recovery_after_the_key_filled_the_disk(node, site, run, tree, tmp_path,
     assert "no errors were found" in run("sh", "-ec", script, **settings)
     assert files_of(tmp_path / "restored" / str(tree).lstrip("/")) == files_of(tree)
 
-    while free_bytes(node.directory) < 20 * MIB:
-        assert time.monotonic() < started + 2 * PROMISED_SECONDS, node.log_tail()
-        time.sleep(0.5)
+    left = started + 2 * PROMISED_SECONDS - time.monotonic()
+    until(lambda: free_bytes(node.directory) >= 20 * MIB, left, pause=0.5, log=node.log_tail)
     (tree / "more").write_bytes(content(8 * MIB, 6))
     run("restic", "--no-cache", "backup", tree, **settings)
     checked = run("restic", "--no-cache", "check", "--read-data", **settings)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import os
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
 from tests.cluster.machines import Machine, connect_host
+from tests.waiting import until
 
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
 OUTSIDE, FRIEND = "8.8.4.1", "8.8.4.9"
@@ -91,9 +91,8 @@ def homes(directory: Path) -> Iterator[Homes]:
             )
         undo.callback(daemon.wait)
         undo.callback(daemon.terminate)
-        while b"Listening" not in (directory / "log").read_bytes():
-            assert daemon.poll() is None, (directory / "log").read_text()
-            time.sleep(0.05)
+        log = (directory / "log").read_text
+        until(lambda: "Listening" in log(), process=daemon, log=log)
         yield Homes(_cabled(undo, box, 1), _cabled(undo, friend, 2))
 
 

@@ -15,6 +15,7 @@ from tests.cluster.processes import ClusterNode
 from tests.process import REGION, Key
 from tests.sigv4 import Client, Reply, Signer
 from tests.sim.harness.history import Kind, Operation, Outcome
+from tests.waiting import until
 
 SIZES = (100, 3000, 3073, 60_000, 1_500_000)
 ANSWER_SECONDS = 30.0
@@ -155,14 +156,15 @@ class Worker(threading.Thread):
 def read_all(node: ClusterNode, key: Key, names: Sequence[str]) -> list[Operation]:
     """Read every key through `node`, which must succeed. A brief period of 503s is tolerated."""
     client, found = client_of(node, key), []
+
+    def answered(operation: Operation, name: str) -> Reply | None:
+        operation.begin = time.monotonic()
+        reply = client.call("GET", BUCKET, name)
+        return None if reply.status == 503 else reply
+
     for name in names:
         operation = Operation("at rest", Kind.GET, name, time.monotonic())
-        reply = client.call("GET", BUCKET, name)
-        until = time.monotonic() + SETTLED_SECONDS
-        while reply.status == 503 and time.monotonic() < until:
-            time.sleep(0.2)
-            operation.begin = time.monotonic()
-            reply = client.call("GET", BUCKET, name)
+        reply = until(functools.partial(answered, operation, name), SETTLED_SECONDS, pause=0.2)
         assert reply.status in (200, 404), reply
         operation.found = value_of(reply.body) if reply.status == 200 else None
         operation.outcome, operation.end = Outcome.OK, time.monotonic()

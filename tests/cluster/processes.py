@@ -9,13 +9,13 @@ import json
 import os
 import shutil
 import signal
-import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from tests.cluster.machines import Machine, machines
 from tests.process import REGION, Key, NodeProcess, free_ports
+from tests.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
 ADMIN_TOKEN = "admin-token-of-a-test"
@@ -179,10 +179,7 @@ class ProcessCluster:
         self.key = first.create_key("load")
 
     def until(self, holds: Callable[[], bool], seconds: float = CONNECTED_SECONDS_MAX) -> None:
-        deadline = time.monotonic() + seconds
-        while not holds():
-            assert time.monotonic() < deadline, "\n".join(n.log_tail() for n in self.nodes)
-            time.sleep(0.1)
+        until(holds, seconds, pause=0.1, log=lambda: "\n".join(n.log_tail() for n in self.nodes))
 
     def stop(self) -> None:
         for node in self.nodes:

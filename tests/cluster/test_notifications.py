@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import closing
 
 from tests.cluster.processes import process_cluster
 from tests.notifications.receiver import receiver
 from tests.process import REGION
 from tests.sigv4 import Client, Signer
+from tests.waiting import until
 
 
 def test_a_rule_applies_on_every_node_at_once(tmp_path, monkeypatch):
@@ -30,9 +30,7 @@ def test_a_rule_applies_on_every_node_at_once(tmp_path, monkeypatch):
         for number, node in enumerate(cluster.nodes):
             assert call(node, "PUT", "photos", str(number), body=bytes(5000)) == 200
             assert call(node, "DELETE", "photos", str(number)) == 204
-        deadline = time.monotonic() + 60
-        while len(set(hook.events)) < 6 and time.monotonic() < deadline:
-            time.sleep(0.02)
+        until(lambda: len(set(hook.events)) >= 6, log=lambda: hook.events)
         names = ("ObjectCreated:Put", "ObjectRemoved:Delete")
         assert set(hook.events) == {(name, key) for name in names for key in "012"}
         assert len({each["responseElements"]["x-amz-id-2"] for each in hook.records}) == 3

@@ -9,11 +9,12 @@ import gc
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
 from garage_lite.core.executor import ThreadPool
+from tests.waiting import until_async
 
 SECONDS = 10.0
 
@@ -22,15 +23,6 @@ SECONDS = 10.0
 def four() -> Iterator[ThreadPool]:
     with ThreadPool(4, "four") as threads:
         yield threads
-
-
-async def until(holds: Callable[[], bool]) -> None:
-    """Poll until `holds()` is true, because the event loop has no event for the state of a
-    thread."""
-    deadline = time.monotonic() + SECONDS
-    while not holds():
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.001)
 
 
 def alive(name: str) -> list[str]:
@@ -82,7 +74,7 @@ async def test_who_was_cancelled_meanwhile_disturbs_nobody(four: ThreadPool) -> 
         goes_on.wait(SECONDS)
 
     running = loop.run_in_executor(four, job)
-    await until(began.is_set)
+    await until_async(began.is_set, SECONDS)
     running.cancel()
     goes_on.set()
     assert await loop.run_in_executor(four, lambda: 1) == 1
@@ -115,7 +107,7 @@ async def test_nothing_of_a_job_is_kept_by_a_thread_that_waits(four: ThreadPool)
     kept = weakref.ref(block)
     await asyncio.get_running_loop().run_in_executor(four, id, block)
     del block
-    await until(lambda: kept() is None)
+    await until_async(lambda: kept() is None, SECONDS)
 
 
 async def test_threads_that_were_forgotten_end() -> None:
@@ -124,7 +116,7 @@ async def test_threads_that_were_forgotten_end() -> None:
     assert len(alive("forgotten")) == 2
     del threads
     gc.collect()
-    await until(lambda: not alive("forgotten"))
+    await until_async(lambda: not alive("forgotten"), SECONDS)
 
 
 def test_a_loop_that_is_gone_is_not_told() -> None:

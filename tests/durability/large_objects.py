@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.client
 import random
 import threading
-import time
 from collections.abc import Callable, Iterable
 
 from tests.durability.crashes import connect
@@ -82,10 +81,3 @@ def check(client: Client, present: list[str], size: int, gone: Iterable[str] = (
         assert (reply.status, reply.body) == (200, content(name, size)), name
     for name in gone:
         assert client.call("GET", BUCKET, name).status == 404, name
-
-
-def until(condition, node, seconds=120, pause=0.2):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, node.log_tail()
-        time.sleep(pause)

@@ -11,7 +11,6 @@ import hashlib
 import itertools
 import random
 import re
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from tests.durability.load import listed
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
 from tests.process import REGION, NodeProcess
 from tests.sigv4 import Client, Reply, Signer
+from tests.waiting import until
 
 BUCKET = "full"
 DISK_MIB = 128
@@ -86,11 +86,13 @@ def put_until_refused(s3: Client, name: str, size: int) -> dict[str, bytes]:
 
 def eventually(call: Callable[[], Reply]) -> None:
     """Assert that a request soon succeeds, and until then fails only for lack of space."""
-    deadline = time.monotonic() + ROOM_SECONDS
-    while (reply := call()).status != 200:
-        check_refused(reply)
-        assert time.monotonic() < deadline, "there is room, and no write"
-        time.sleep(0.2)
+
+    def succeeds() -> bool:
+        if (reply := call()).status != 200:
+            check_refused(reply)
+        return reply.status == 200
+
+    until(succeeds, ROOM_SECONDS, pause=0.2)
 
 
 def check(s3: Client, stored: dict[str, bytes], objects_max: int = 300) -> None:

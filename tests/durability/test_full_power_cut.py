@@ -16,6 +16,7 @@ import os
 import random
 import re
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,7 @@ from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up
 from tests.process import NodeProcess
+from tests.waiting import until
 
 DISK_MIB = int(os.environ.get("FULL_DISK_MIB", "400"))
 SMALL_BYTES = 2900
@@ -85,10 +87,7 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
             assert merges
             ballast.unlink()
             client = connect(node, key)
-            deadline = time.monotonic() + 30
-            while not put(BIG_BYTES)(client, "big/again"):
-                assert time.monotonic() < deadline, "there is room, and no write"
-                time.sleep(0.2)
+            until(partial(put(BIG_BYTES), client, "big/again"), 30, pause=0.2, log=node.log_tail)
             client.close()
         finally:
             node.kill()

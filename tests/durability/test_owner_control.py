@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import time
 
 import pytest
 
@@ -14,6 +13,7 @@ from tests.durability.small_nodes import nodes_on_small_disks
 from tests.process import Key
 from tests.release.nodes import ROOT
 from tests.release.released_code import extract_release
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -69,10 +69,7 @@ def free_the_space(cluster):
     node.cli("bucket", "empty", BUCKET, "--yes", timeout=600)
     node.cli("meta", "compact", timeout=600)
     with client(node, vault(node)) as user:
-        deadline = time.monotonic() + 120
-        while (reply := user.put(100_000)).status != 200:
-            assert time.monotonic() < deadline, (reply, node.log_tail())
-            time.sleep(1)
+        until(lambda: user.put(100_000).status == 200, pause=1, log=node.log_tail)
 
 
 @pytest.mark.parametrize(("count", "with_content"), [(1, False), (3, True)])

@@ -10,8 +10,8 @@ import pytest
 
 from tests.durability.crashes import BUCKET, begun, connect
 from tests.durability.doctor import SMALL, doctor, served
-from tests.durability.large_objects import until
 from tests.process import Key, NodeProcess
+from tests.waiting import until
 
 REPAIRED = "returned bad data"
 
@@ -51,8 +51,8 @@ def test_the_scrub_repairs_and_the_owner_is_told_until_they_accept(node: NodePro
     key, sstable = filled(node)
     good = zero_first_page(sstable)
     command(node, "repair", "--yes", "scrub", "start")
-    until(lambda: REPAIRED in command(node, "troubles"), node)
-    until(lambda: REPAIRED in command(node, "events"), node)
+    until(lambda: REPAIRED in command(node, "troubles"), pause=0.2, log=node.log_tail)
+    until(lambda: REPAIRED in command(node, "events"), pause=0.2, log=node.log_tail)
     assert sstable.read_bytes() == good
     node.kill()
     assert served(node, key) == SMALL
@@ -60,7 +60,7 @@ def test_the_scrub_repairs_and_the_owner_is_told_until_they_accept(node: NodePro
     said = command(node, "troubles")
     assert REPAIRED in said and "Nothing was lost" in said and "may be failing" in said, said
     command(node, "loss", "accept", "--yes")
-    until(lambda: REPAIRED not in command(node, "troubles"), node)
+    until(lambda: REPAIRED not in command(node, "troubles"), pause=0.2, log=node.log_tail)
 
 
 @pytest.mark.timeout(300)
@@ -78,5 +78,5 @@ def test_a_stopped_node_loses_nothing(node: NodeProcess, by_doctor: bool) -> Non
         assert sstable.read_bytes() == good and doctor(node)[0] == 0
     assert served(node, key) == SMALL
     node.start()
-    until(lambda: REPAIRED in command(node, "troubles"), node)
+    until(lambda: REPAIRED in command(node, "troubles"), pause=0.2, log=node.log_tail)
     assert "lost" not in command(node, "troubles").replace("Nothing was lost", "")

@@ -15,13 +15,14 @@ from garage_lite.core.disk.pack.workspace import RESERVE_MIB
 from tests import process
 from tests.clients.conftest import need
 from tests.durability.crashes import begun, connect
-from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put, until
+from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
 from tests.process import NodeProcess
 from tests.release.nodes import program
 from tests.release.released_code import extract_release
 from tests.stored_blocks import pack_bytes, pack_files, single_files
+from tests.waiting import until
 
 DISK_MIB = 128
 SMALL_BYTES = 8000
@@ -84,9 +85,11 @@ def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
         gone = sorted(set(stored) - set(kept))
         assert len(Work(node, key, gone, delete).wait()) == len(gone)
         with contextlib.closing(connect(node, key)) as client:
-            until(lambda: put(size)(client, "again"), node, PROMISED_SECONDS)
+            until(
+                lambda: put(size)(client, "again"), PROMISED_SECONDS, pause=0.2, log=node.log_tail
+            )
         kept.append("again")
-        until(lambda: is_compact(node, len(kept) * size), node)
+        until(lambda: is_compact(node, len(kept) * size), pause=0.2, log=node.log_tail)
         check_all(node, key, kept, size, gone[:50])
 
 
@@ -124,7 +127,11 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
         count = min(48 * MIB // size, 1600) + 2
         stored = sorted(Work(node, key, itertools.islice(names("old"), count), put(size)).wait())
         assert len(stored) == count
-        until(lambda: kind != "btrfs" or (data / "packs" / "reserve").exists(), node)
+        until(
+            lambda: kind != "btrfs" or (data / "packs" / "reserve").exists(),
+            pause=0.2,
+            log=node.log_tail,
+        )
         fill_up(data / "ballast")
         assert not Work(node, key, ["refused"], put(size)).wait()
         before = free_bytes(data)
@@ -137,9 +144,16 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
             lent = RESERVE_MIB * MIB * (kind == "btrfs" and not reserve.exists())
             return free_bytes(data) - before - lent
 
-        until(lambda: freed_bytes() >= 0.7 * size * len(gone), node, PROMISED_SECONDS)
+        until(
+            lambda: freed_bytes() >= 0.7 * size * len(gone),
+            PROMISED_SECONDS,
+            pause=0.2,
+            log=node.log_tail,
+        )
         with contextlib.closing(connect(node, key)) as client:
-            until(lambda: put(size)(client, "again"), node, PROMISED_SECONDS)
+            until(
+                lambda: put(size)(client, "again"), PROMISED_SECONDS, pause=0.2, log=node.log_tail
+            )
         check_all(node, key, sorted({*stored, "again"} - {*gone})[::5], size, gone[:20])
 
 
@@ -148,7 +162,11 @@ def test_deletes_work_on_btrfs_that_another_program_keeps_full(tmp_path):
     with node_with_disk("btrfs", tmp_path, with_metadata=True) as node:
         key = begun(node, BUCKET)
         stored = sorted(Work(node, key, itertools.islice(names("old"), 6), put(200_000)).wait())
-        until(lambda: len([*node.directory.glob("meta/metalog/spare-*")]) == 2, node)
+        until(
+            lambda: len([*node.directory.glob("meta/metalog/spare-*")]) == 2,
+            pause=0.2,
+            log=node.log_tail,
+        )
         for name in stored[:2]:
             for _ in range(2):
                 fill_up(node.directory / "ballast")
@@ -189,18 +207,22 @@ def test_power_cuts_while_space_is_reclaimed(tmp_path):
             assert len(Work(node, key, gone, delete).wait()) == len(gone)
 
             allocated = pack_bytes(data)
-            until(lambda: pack_bytes(data) < allocated, node, pause=0.001)
+            until(lambda: pack_bytes(data) < allocated, pause=0.001, log=node.log_tail)
             cut_power(node, power)
             cuts_in_compaction = 0
             while first.exists() and cuts_in_compaction < CUTS:
                 size = first.stat().st_size
                 node.launch()
-                until(partial(has_moved_records, first, size), node, pause=0.001)
+                until(partial(has_moved_records, first, size), pause=0.001, log=node.log_tail)
                 cut_power(node, power)
                 cuts_in_compaction += first.exists()
             assert cuts_in_compaction
             node.start()
-            until(lambda: is_compact(node, sum(size * len(kept[size]) for size in kept)), node)
+            until(
+                lambda: is_compact(node, sum(size * len(kept[size]) for size in kept)),
+                pause=0.2,
+                log=node.log_tail,
+            )
             for size, some in kept.items():
                 check_all(node, key, some, size, gone[::20])
         finally:
@@ -230,13 +252,17 @@ def test_power_cuts_while_single_files_are_converted(tmp_path):
                 node.launch()
                 # Files are converted in this order. Each cut comes at another point of a step.
                 watched = left[min(10 + 20 * cuts_in_conversion, len(left) - 1)]
-                until(lambda path=watched: not path.exists(), node, pause=0.001)
+                until(lambda path=watched: not path.exists(), pause=0.001, log=node.log_tail)
                 cut_power(node, power)
                 cuts_in_conversion += bool(single_files(data))
             assert cuts_in_conversion
             node.start()
-            until(lambda: not single_files(data), node)
-            until(lambda: is_compact(node, sum(size * len(stored[size]) for size in stored)), node)
+            until(lambda: not single_files(data), pause=0.2, log=node.log_tail)
+            until(
+                lambda: is_compact(node, sum(size * len(stored[size]) for size in stored)),
+                pause=0.2,
+                log=node.log_tail,
+            )
             for size, some in stored.items():
                 check_all(node, key, some, size)
         finally:

@@ -7,13 +7,13 @@ import http.client
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlencode
 
 from tests.e2e.browser import NAME, PASSWORD
 from tests.process import NodeProcess, free_ports
+from tests.waiting import until
 
 START_SECONDS_MAX = 120
 """Startup timeout, generous enough for a busy machine."""
@@ -47,10 +47,7 @@ class Appliance(NodeProcess):
 
         The file is written after the console starts, so this waits for it.
         """
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while not self.code_file.exists():
-            assert time.monotonic() < deadline, self.log_tail()
-            time.sleep(0.02)
+        until(self.code_file.exists, log=self.log_tail)
         (line,) = (x for x in self.code_file.read_text().splitlines() if "Setup code:" in x)
         return line.split()[-1]
 
@@ -86,11 +83,7 @@ class Appliance(NodeProcess):
         self._wait_for(lambda: outcome.search(self.log.read_bytes(), known))
 
     def _wait_for(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while not condition():
-            assert self.process.poll() is None, f"ended at start:\n{self.log_tail()}"
-            assert time.monotonic() < deadline, f"never became ready:\n{self.log_tail()}"
-            time.sleep(0.05)
+        until(condition, START_SECONDS_MAX, pause=0.05, process=self.process, log=self.log_tail)
 
     def command(self, *words: str) -> str:
         """Run a command that needs no configuration, and return its output."""

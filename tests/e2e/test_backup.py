@@ -7,7 +7,6 @@ import os
 import random
 import re
 import shutil
-import time
 import urllib.error
 import urllib.request
 from types import SimpleNamespace
@@ -16,10 +15,11 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.appliance import START_SECONDS_MAX, Appliance
+from tests.e2e.appliance import Appliance
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.privileged.host import SimBox, SimDisk, Twin
+from tests.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
 NEW_PASSWORD = "another long passphrase"
@@ -73,15 +73,15 @@ def restore_into(page, folder):
 
 
 def wait_for_node(box):
-    deadline = time.monotonic() + START_SECONDS_MAX
-    while True:
+    def is_healthy():
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{box.console_port}/health", timeout=60):
-                return
+                return True
         except urllib.error.HTTPError as error:
             error.close()
-            assert time.monotonic() < deadline, box.log_tail()
-            time.sleep(0.05)
+            return False
+
+    until(is_healthy, log=box.log_tail)
 
 
 def download(box, key):

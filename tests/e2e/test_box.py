@@ -14,6 +14,7 @@ from tests.e2e.browser import check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import SetUp
 from tests.privileged.host import SimBox, Twin
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -54,10 +55,7 @@ def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox)
         machine.synchronised = False
         own.get_by_role("button", name="Set the clock").click()
         expect(own.get_by_role("button", name="Set the clock")).to_be_enabled()
-        until = time.monotonic() + 30
-        while machine.clock is None:
-            assert time.monotonic() < until
-            page.wait_for_timeout(50)
+        until(lambda: machine.clock is not None, sleep=lambda s: page.wait_for_timeout(1000 * s))
         assert abs(machine.clock - time.time()) < 60
 
         own.get_by_role("button", name="Connect to Wi-Fi").click()

@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import PASSWORD, check_accessible, picture
 from tests.e2e.client import Client
 from tests.process import REGION
+from tests.waiting import until
 
 _LOCAL_TIME = "ms => new Date(ms).toLocaleString('sv').replace(' ', 'T').replace(/:00$/, '')"
 
@@ -23,8 +24,7 @@ def test_a_preview_and_a_restore(page, node):
         s3.put_bucket_versioning(Bucket="papers", VersioningConfiguration={"Status": "Enabled"})
         s3.put_object(Bucket="papers", Key="thesis", Body=b"draft")
         then = int(time.time()) + 1
-        while time.time() < then + 0.01:
-            time.sleep(0.02)
+        until(lambda: time.time() >= then + 0.01)
         s3.put_object(Bucket="papers", Key="thesis", Body=b"ransom")
         s3.put_object(Bucket="papers", Key="<b>note</b>", Body=b"pay")
         bucket = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias="papers")["id"]

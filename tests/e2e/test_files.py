@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from playwright.sync_api import Page, Request, Route, expect
 from tests.e2e.browser import NARROW, WIDE, Watched, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.waiting import until
 
 MIB = 1 << 20
 FILM_BYTES = 1 << 30
@@ -149,10 +149,11 @@ class Held:
     def wait_for_others(self) -> None:
         """Wait until the node has acknowledged the other parts. The progress that the page shows
         is not enough, since it includes bytes that were only sent."""
-        deadline = time.monotonic() + 120
-        while self._others or not self.routes:
-            assert time.monotonic() < deadline, f"parts {self._others} were not acknowledged"
-            self._page.wait_for_timeout(50)
+        until(
+            lambda: self.routes and not self._others,
+            log=lambda: f"parts {self._others} were not acknowledged",
+            sleep=lambda seconds: self._page.wait_for_timeout(1000 * seconds),
+        )
         expect(self._page.get_by_role("region", name="Uploads")).to_contain_text("9.44 MB")
         # Let the page handle the responses.
         self._page.evaluate("new Promise(requestAnimationFrame)")

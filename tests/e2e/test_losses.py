@@ -9,13 +9,13 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
-from tests.durability.large_objects import until
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.rescue import NAME, look, make_node
 from tests.process import PROGRAM
 from tests.stored_blocks import pack_files
+from tests.waiting import until
 
 __all__ = ["make_node"]
 
@@ -50,8 +50,8 @@ def go_back_and_lose_a_pack(node: ConsoleNode) -> str:
     shutil.copytree(next((old / "snapshots").iterdir()), metalog)
     first.unlink()
     node.start()
-    until(lambda: "to be affected" in run(node, "loss", "list")[1], node)
-    until(lambda: "(1 block, " in run(node, "loss", "accept")[1], node)
+    until(lambda: "to be affected" in run(node, "loss", "list")[1], pause=0.2, log=node.log_tail)
+    until(lambda: "(1 block, " in run(node, "loss", "accept")[1], pause=0.2, log=node.log_tail)
     return node.log_in()
 
 
@@ -72,11 +72,11 @@ def test_a_loss_is_accepted_in_a_shell(make_node) -> None:
     assert "no loss to accept" in node.cli("loss", "accept", "--kind", "repaired", "--yes")
     assert "older_metadata, missing_blocks" in node.cli("loss", "accept", "--yes")
     assert "no loss to accept" in node.cli("loss", "accept", "--yes")
-    until(lambda: "was accepted" in node.cli("events"), node)
+    until(lambda: "was accepted" in node.cli("events"), pause=0.2, log=node.log_tail)
     code, text = run(node, "troubles")
     assert code == 1 and "missing data blocks" in text and "loss accept" not in text
     node.cli("bucket", "empty", "--yes", "photos")
-    until(lambda: "missing" not in run(node, "troubles")[1], node, pause=2)
+    until(lambda: "missing" not in run(node, "troubles")[1], pause=2, log=node.log_tail)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import time
 from pathlib import Path
 
 import pytest
@@ -20,6 +19,7 @@ from tests.e2e.client import Client
 from tests.e2e.console_appliance import SetUp
 from tests.e2e.rescue import look
 from tests.privileged.host import SimBox, SimDisk, Twin
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -52,10 +52,7 @@ def ended_with(box, status):
 
 
 def wait_for(box, path, status, headers):
-    deadline = time.monotonic() + START_SECONDS_MAX
-    while box.ask(path, headers)[0] != status:
-        assert time.monotonic() < deadline, box.log_tail()
-        time.sleep(0.05)
+    until(lambda: box.ask(path, headers)[0] == status, pause=0.05, log=box.log_tail)
 
 
 def test_the_settings_replace_a_shell(browser: Browser, box: SetUp, machine: SimBox) -> None:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, picture
 from tests.e2e.client import Client
 from tests.notifications.receiver import receiver
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -40,7 +39,5 @@ def test_a_target_and_a_rule_report_the_consoles_own_changes(page, node):
 
         assert client.call("PUT", f"{objects}/content", b"x", key="a.jpg").status == 200
         client.ask("POST", f"{objects}/delete", {"keys": ["a.jpg"]})
-        deadline = time.monotonic() + 60
-        while len(hook.events) < 2 and time.monotonic() < deadline:
-            time.sleep(0.02)
+        until(lambda: len(hook.events) >= 2, log=lambda: hook.events)
         assert hook.events == [("ObjectCreated:Put", "a.jpg"), ("ObjectRemoved:Delete", "a.jpg")]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -15,6 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, opened, picture
 from tests.process import NodeProcess, without_secret
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -108,10 +108,7 @@ def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) 
     try:
         again.start()
         name = again.cli("node", "id", "-q")[:16]
-        until = time.monotonic() + 60
-        while f"node {name} is not admitted" not in again.log_tail():
-            assert time.monotonic() < until, again.log_tail()
-            time.sleep(0.1)
+        until(lambda: f"node {name} is not admitted" in again.log_tail(), log=again.log_tail)
         assert json.loads(again.cli("json-api", "GetClusterHealth"))["connectedNodes"] == 1
     finally:
         again.kill()
@@ -127,10 +124,10 @@ def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:
     second.code_file.unlink(missing_ok=True)  # this file was on the card too
     second.start()
     second.set_up(zone="parents")
-    until = time.monotonic() + 60
-    while json.loads(first.cli("json-api", "GetClusterHealth"))["connectedNodes"] < 2:
-        assert time.monotonic() < until, second.log_tail()
-        time.sleep(0.1)
+    until(
+        lambda: json.loads(first.cli("json-api", "GetClusterHealth"))["connectedNodes"] >= 2,
+        log=second.log_tail,
+    )
     assert roles(first) == roles(second) == ["home", "parents"]
 
 

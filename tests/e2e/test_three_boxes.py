@@ -11,7 +11,6 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -24,6 +23,7 @@ from garage_lite.web.i18n import translate
 from tests.clients.conftest import need
 from tests.cluster.machines import Machine, can_make_namespaces, home_network
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
+from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(
     not can_make_namespaces(), reason="needs root and network namespaces"
@@ -80,11 +80,8 @@ class Box:
             self._process.wait()
 
     def setup_code(self) -> str:
-        deadline = time.monotonic() + SLOW_MS / 1000
-        while not (found := re.search(r"Setup code: (\w{4}-\w{4})", self._log.read_text())):
-            assert self._process is not None and self._process.poll() is None, self._log.read_text()
-            assert time.monotonic() < deadline, self._log.read_text()
-            time.sleep(0.05)
+        log, code = self._log.read_text, re.compile(r"Setup code: (\w{4}-\w{4})")
+        found = until(lambda: code.search(log()), SLOW_MS / 1000, process=self._process, log=log)
         return found[1]
 
 
@@ -228,11 +225,15 @@ def choose_remedy(page: Page, action: str) -> None:
     offered = page.locator("li", has_text=t(f"action.{action}"))
     button = offered.get_by_role("button", name=t("trouble.do"))
     folded = page.locator("details:not([open])", has=offered).locator("summary")
-    deadline = time.monotonic() + SLOW_MS / 1000
-    while not page.get_by_role("dialog").is_visible():  # problems come and go as the page refreshes
-        assert time.monotonic() < deadline, page.locator("main").inner_text()
+
+    def opens_dialog() -> bool:  # problems come and go as the page refreshes
+        if page.get_by_role("dialog").is_visible():
+            return True
         with suppress(BrowserTimeout):
             button.or_(folded).first.click(timeout=5000)
+        return False
+
+    until(opens_dialog, SLOW_MS / 1000, log=page.locator("main").inner_text)
 
 
 def remove_lost_node(page: Page, name: str) -> None:

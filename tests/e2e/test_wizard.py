@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-import time
 
 from playwright.sync_api import Browser, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, SECONDS_MAX, opened
 from tests.e2e.wizard_user import Person, box
+from tests.waiting import until
 
 __all__ = ["box"]
 
@@ -51,7 +51,4 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits
         expect(page.get_by_role("status")).to_contain_text("This recovery phrase")
         person.see("Your node is ready")
-    until = time.monotonic() + SECONDS_MAX
-    while box.code_file.exists():
-        assert time.monotonic() < until, "the code is still there for all to see"
-        time.sleep(0.1)
+    until(lambda: not box.code_file.exists(), SECONDS_MAX)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import pytest
@@ -17,6 +16,7 @@ from garage_lite.web.admin.health.probes import observe
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.notifications.sender import deliver_events
 from tests.notifications.receiver import receiver
+from tests.waiting import until_async
 from tests.web.admin.conftest import lone
 
 __all__ = ["lone"]
@@ -48,12 +48,6 @@ async def delete(node, bucket, *keys):
     await node.objects.delete_many(found, [DeleteKey(key.encode()) for key in keys])
 
 
-async def until(holds):
-    async with asyncio.timeout(30):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 def test_the_pause_doubles_up_to_a_minute():
     pauses = [notifications.retry_seconds(n) for n in (1, 2, 3, 6, 7, 10**6)]
     assert pauses == [1, 2, 4, 32, 60, 60]
@@ -63,17 +57,17 @@ def test_the_pause_doubles_up_to_a_minute():
 async def test_events_are_retried_in_order_and_redirects_are_not_followed(node, hook, status):
     hook.status = status
     await delete(node, "hook", "a", "b", "c")
-    await until(lambda: len(hook.requests) >= 3)
+    await until_async(lambda: len(hook.requests) >= 3)
     (queue,) = (await node.here("GetNotificationQueues"))["queues"]
     assert queue["length"] == 3 and str(status) in queue["error"]
     page = metrics_text(node.context, MetricSources(1, None))
     assert 'garage_lite_notifications_queued{target="hook"} 3' in page
     hook.status = 200
-    await until(lambda: not node.context.storage.events.state().spans)
+    await until_async(lambda: not node.context.storage.events.state().spans)
     assert [key for _, key in hook.events] == ["a", "b", "c"]
     assert {request[:2] for request in hook.requests} == {("/secret-path", "Bearer t0ken")}
     await delete(node, "hook", "d")
-    await until(lambda: len(hook.events) == 4)
+    await until_async(lambda: len(hook.events) == 4)
 
 
 async def test_a_target_that_hangs_delays_no_other_and_can_be_replaced(node, hook):
@@ -81,13 +75,13 @@ async def test_a_target_that_hangs_delays_no_other_and_can_be_replaced(node, hoo
         stuck.responding.clear()
         await connect(node, "stuck", stuck.url)
         await delete(node, "stuck", "x")
-        await until(lambda: stuck.requests)
+        await until_async(lambda: stuck.requests)
         await delete(node, "hook", "a")
-        await until(lambda: hook.events)
+        await until_async(lambda: hook.events)
         assert not node.context.storage.events.failed
         await node.do("SetNotificationTarget", {"name": "stuck", "url": hook.url})
         await delete(node, "stuck", "y")
-    await until(lambda: ("ObjectRemoved:Delete", "y") in hook.events)
+    await until_async(lambda: ("ObjectRemoved:Delete", "y") in hook.events)
     assert hook.requests[-1][1] is None, "the old token must not go to the new URL"
 
 
@@ -110,7 +104,7 @@ async def test_deleting_a_target_drops_its_events_and_raises_an_alert(node, hook
     bucket = node.context.catalog.resolve("hook").id.hex()
     await node.do("RemoveNotificationRule", {"bucketId": bucket, "id": "r"})
     await node.do("DeleteNotificationTarget", {"name": "hook"})
-    await until(lambda: not node.context.storage.events.state().spans)
+    await until_async(lambda: not node.context.storage.events.state().spans)
     found = {each.kind: each.detail for each in conditions(await observe(node.context))}
     assert found[ConditionKind.NOTIFICATIONS_DROPPED]["count"] == 2
 

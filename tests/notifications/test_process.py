@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
 import boto3
 import pytest
@@ -13,6 +12,7 @@ from botocore.config import Config
 from garage_lite.cli import main
 from tests.notifications.receiver import receiver
 from tests.process import REGION, NodeProcess
+from tests.waiting import until
 
 
 @pytest.mark.timeout(300)
@@ -60,10 +60,7 @@ def test_acknowledged_events_survive_a_kill(tmp_path, capsys):
 
         hook.status = 200
         node.start()
-        deadline = time.monotonic() + 60
-        while "No events are waiting" not in run("notification status"):
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        until(lambda: "No events are waiting" in run("notification status"))
         assert hook.events == [
             ("ObjectCreated:Put", "raw/a.jpg"),
             ("ObjectCreated:Post", "raw/b.jpg"),

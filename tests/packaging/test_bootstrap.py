@@ -9,13 +9,13 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.machines import Machine, machines
+from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 TREE = ("garage_lite", "packaging", "pyproject.toml", "README.md", "LICENSE")
@@ -53,11 +53,14 @@ def running(machine: Machine, tree: Path, home: Path, *, terminal: bool) -> Iter
         )
     os.close(theirs)
     try:
-        deadline, said = time.monotonic() + READY_SECONDS_MAX, ""
-        while LAST_LINE not in said:
-            late = time.monotonic() > deadline
-            assert process.poll() is None and not late, (home / "log").read_text()
+        said = ""
+
+        def has_printed_all() -> bool:
+            nonlocal said
             said += os.read(ours, 10_000).decode()
+            return LAST_LINE in said
+
+        until(has_printed_all, READY_SECONDS_MAX, process=process, log=(home / "log").read_text)
         yield said.replace("\r\n", "\n")
         process.send_signal(signal.SIGINT)
         assert process.wait(10) == 0

@@ -13,7 +13,6 @@ import shlex
 import signal
 import subprocess
 import tarfile
-import time
 from pathlib import Path
 
 import pytest
@@ -25,6 +24,7 @@ from garage_lite.updates.program import CONTAINER_DIRECTORY
 from tests.clients.conftest import need
 from tests.clients.pages import shown
 from tests.process import READY_SECONDS_MAX
+from tests.waiting import until
 
 IMAGE = environment.ROOT / "dist" / f"garage-lite-{freezing.version()}-amd64.oci.tar"
 SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]
@@ -86,10 +86,8 @@ class Container:
     def start(self, *arguments):
         self.log.write_text("")
         self.launch(*arguments)
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while "is ready" not in self.log.read_text():
-            assert self.process.poll() is None and time.monotonic() < deadline, self.log.read_text()
-            time.sleep(0.05)
+        log = self.log.read_text
+        until(lambda: "is ready" in log(), process=self.process, log=log)
 
     @property
     def first_process(self):

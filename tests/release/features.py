@@ -10,10 +10,10 @@ import hashlib
 import json
 from urllib.parse import urlsplit
 
-from tests.cluster.processes import ProcessCluster
 from tests.release.answers import completion_xml
 from tests.release.dataset import FAR_FUTURE, MIB, Dataset, noise, text
 from tests.release.nodes import TreeNode, console_session, post_form
+from tests.waiting import until
 
 CENTURY_DAYS = 36_500
 LINK_SECONDS = 3 * CENTURY_DAYS * 86_400
@@ -160,11 +160,10 @@ class FeatureDataset(Dataset):
 
     def write_transfers(self, remote):
         """Import a bucket from the node `remote`, and mirror another one to it."""
-        until = ProcessCluster([self.node]).until
         job = self.admin(
             "StartImport", {"url": remote.endpoint, **REMOTE_KEY, "buckets": ["imported"]}
         )
-        until(lambda: self.ask("GetImport", id=job["id"])["complete"])
+        until(lambda: self.ask("GetImport", id=job["id"])["complete"], log=self.node.log_tail)
         owner = {"accessKeyId": self.credentials["keys"]["owner"][0]}
         rights = {"permissions": {"read": True, "write": True}}
         self.admin("AllowBucketKey", {"bucketId": self.bucket_id("imported"), **owner, **rights})
@@ -174,7 +173,7 @@ class FeatureDataset(Dataset):
             self._put(f"/mirrored/{name}", content)
         mirror = {"bucketId": self.bucket_id("mirrored"), "url": f"{remote.endpoint}/copy/box"}
         self.admin("CreateMirror", {**mirror, **REMOTE_KEY, "name": "offsite", "delete": True})
-        until(lambda: self.ask("ListMirrors")["mirrors"][0]["lastGoodAt"])
+        until(lambda: self.ask("ListMirrors")["mirrors"][0]["lastGoodAt"], log=self.node.log_tail)
         paused = self.admin("UpdateMirror", {"name": "offsite", "paused": True})
         del paused["lagSeconds"]
         self.facts |= {"import": self.ask("GetImport", id=job["id"]), "mirror": paused}

@@ -9,10 +9,11 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from tests.cluster.machines import Machine
-from tests.cluster.processes import ClusterNode, ProcessCluster
+from tests.cluster.processes import ClusterNode
 from tests.e2e.appliance import Appliance
 from tests.process import free_ports
 from tests.sigv4 import Reply
+from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 LOOPBACK = Machine("127.0.0.1")
@@ -81,7 +82,7 @@ class WizardNode(Appliance):
         """Start the process. If the node is already set up, wait for its S3 listener too."""
         super().start()
         if self.config.exists():
-            ProcessCluster([self]).until(self._is_healthy, seconds=60)
+            until(self._is_healthy, log=self.log_tail)
 
     def _is_healthy(self):
         return self._answers() and request(self.admin_port, "GET", "/health").status == 200

@@ -7,7 +7,6 @@ import threading
 
 import pytest
 
-from tests.cluster.processes import ProcessCluster
 from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import BACKUP_FOLDER, RELEASES
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
@@ -15,6 +14,7 @@ from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, p
 from tests.release.released_code import extract_release
 from tests.release.stored_data import check_login, single, start, three_nodes
 from tests.services.backup.machine import command
+from tests.waiting import until
 
 __all__ = ["single", "three_nodes"]
 
@@ -33,7 +33,6 @@ class Client(FeatureDataset):
     def __init__(self, node, manifest):
         self.node, self.credentials = node, manifest["credentials"]
         self.manifest, self.facts = manifest, manifest["features"]
-        self.until = ProcessCluster([node]).until
 
     def status(self, method, path, body=b"", **fields):
         call = {"api": "s3", "method": method, "path": path, **fields}
@@ -112,7 +111,7 @@ def check_links(client):
 def check_events(client, url, received):
     client.admin("SetNotificationTarget", {"name": "hook", "url": url})
     client.call("PUT", "/watched/new", b"new")
-    client.until(lambda: "new" in received, 120)
+    until(lambda: "new" in received, log=client.node.log_tail)
     assert list(dict.fromkeys(received)) == [*client.facts["events"], "new"]
 
 
@@ -159,7 +158,10 @@ def test_the_mirror_and_the_import_continue(single, tmp_path):
         # With its new port the server is another source, which may not replace the copies.
         remote.call("PUT", "/imported/small", b"changed there")
         again = client.admin("StartImport", {"url": url, **REMOTE_KEY, "buckets": ["imported"]})
-        client.until(lambda: client.ask("GetImport", id=again["id"])["state"] != "running")
+        until(
+            lambda: client.ask("GetImport", id=again["id"])["state"] != "running",
+            log=client.node.log_tail,
+        )
         counts = client.ask("GetImport", id=again["id"])["counts"]
         assert (counts["unchanged"], counts["conflicts"]) == (1, 1)
     for name, content in IMPORTED.items():

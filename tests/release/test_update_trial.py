@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from contextlib import closing
 
 import pytest
@@ -33,6 +32,7 @@ from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
 from tests.release.released_code import extract_release
 from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 FORMATS = {"1225d80": 1, "ee5fa55e": 2}
@@ -113,12 +113,6 @@ class Node(Box):
     def record(self):
         return decode((self.directory / "garage-lite.update").read_bytes())
 
-    def until(self, condition):
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while not condition():
-            assert time.monotonic() < deadline, self.log_tail()
-            time.sleep(0.05)
-
 
 class ClusterMember(Member, Node):
     """A node of a cluster."""
@@ -182,7 +176,7 @@ def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs,
         node.cli("meta", "compact")
     node.cli("meta", "snapshot")
     os.kill(family(node.process.pid)[-1], signal.SIGKILL)
-    node.until(lambda: node.record().stage is UpdateStage.FAILED)
+    until(lambda: node.record().stage is UpdateStage.FAILED, log=node.log_tail)
     assert node.running_version() == node.version() == OLD
     assert node.formats() == (FORMATS[release],) * 2
     node.check()
@@ -196,11 +190,11 @@ def test_the_format_waits_for_the_promotion_by_another_user(node, programs):
     stage(node, programs)
     (node.directory / "garage-lite.update").write_bytes(encode(UpdateRecord(NEW, by_command=True)))
     node.start()
-    node.until(lambda: node.record().stage is UpdateStage.WORKS)
+    until(lambda: node.record().stage is UpdateStage.WORKS, log=node.log_tail)
     node.write("not promoted")
     assert node.formats() == (1, 1)
     assert "runs already" in node.update(str(programs / f"{NAME}.update")).text
-    node.until(lambda: node.formats() == (FORMAT, FORMAT))
+    until(lambda: node.formats() == (FORMAT, FORMAT), log=node.log_tail)
     node.write("promoted")
     node.check()
     node.stop()
@@ -220,12 +214,12 @@ def test_the_console_updates_despite_a_reload_and_then_the_release_refuses(node,
     node.hold_file.touch()
     start = json.dumps({"version": NEW, "password": PASSWORD}).encode()
     assert console.call("POST", "/api/update", start).status == 200
-    node.until(lambda: node.running_version() == NEW)
+    until(lambda: node.running_version() == NEW, log=node.log_tail)
     node.process.send_signal(signal.SIGHUP)
     node.write("trial")
     assert node.formats() == (1, 1)
     node.hold_file.unlink()
-    node.until(lambda: node.formats() == (FORMAT, FORMAT))
+    until(lambda: node.formats() == (FORMAT, FORMAT), log=node.log_tail)
     assert node.version() == NEW and "A signal ended the trial" in node.log.read_text()
     node.write("final")
     node.check()
@@ -253,7 +247,7 @@ def test_the_console_updates_and_the_release_still_reads_everything(node, progra
     assert taken.status == 200, taken
     start = json.dumps({"version": NEW, "password": PASSWORD}).encode()
     assert console.call("POST", "/api/update", start).status == 200
-    node.until(lambda: node.running_version() == node.version() == NEW)
+    until(lambda: node.running_version() == node.version() == NEW, log=node.log_tail)
     node.write("final")
     node.cli("meta", "compact")
     node.stop()
@@ -305,7 +299,7 @@ def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(pr
         first.write("through a peer")
         last.write("through the node")
         os.kill(family(last.process.pid)[-1], signal.SIGKILL)
-        last.until(lambda: last.record().stage is UpdateStage.FAILED)
+        until(lambda: last.record().stage is UpdateStage.FAILED, log=last.log_tail)
         assert last.running_version() == OLD and last.formats() == (1, 1)
         cluster.until(lambda: last.connections() == 2)
         last.check()

@@ -27,7 +27,8 @@ from garage_lite.server.discovery import (
     Discovery,
     KubernetesRegistry,
 )
-from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes
+from tests.waiting import until_async
 
 NODE = NodeId(bytes(range(32)))
 NAME = f"garage:{NODE[:8].hex()}"
@@ -280,7 +281,7 @@ async def test_nodes_find_each_other_by_consul() -> None:
         ]
         for discovery in discoveries:
             discovery.start()
-            await until(lambda: len(fake.asked) >= 2)
+            await until_async(lambda: len(fake.asked) >= 2)
             await asyncio.sleep(0.05)
         await full_mesh(three)
         assert {s["Port"] for s in catalog.services.values()} == {
@@ -296,7 +297,7 @@ async def test_a_failing_directory_is_complained_of_once(caplog: pytest.LogCaptu
         failing = ConsulRegistry(ConsulConfig("127.0.0.1:1", "garage"))
         discovery = Discovery(a.running, [failing, failing], "attic")
         discovery.start()
-        await until(lambda: "Discovery fails" in caplog.text)
+        await until_async(lambda: "Discovery fails" in caplog.text)
         await discovery.stop()
         assert caplog.text.count("Discovery fails") == 1
 

@@ -17,7 +17,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import cache_from_source
@@ -33,7 +32,8 @@ from garage_lite.updates.program import own_architecture
 from selftest import family, found
 from tests.cluster.processes import ClusterNode
 from tests.e2e.conftest import ConsoleNode
-from tests.process import READY_SECONDS_MAX, NodeProcess
+from tests.process import NodeProcess
+from tests.waiting import until
 
 ROOT = Path(__file__).parent.parent.parent
 KEY = SigningKey(b"k" * 32)
@@ -183,14 +183,15 @@ class ProgramNode(NodeProcess):
 
     def running_version(self) -> str:
         """Wait until the node responds, and return the version that it runs."""
-        until = time.monotonic() + READY_SECONDS_MAX
-        while True:
+
+        def version() -> str | None:
             try:
                 with urlopen(f"http://127.0.0.1:{self.admin_port}/metrics", timeout=5) as page:
                     return found(rb'garage_build_info\{.*,version="([^"]+)"', page.read())
             except (OSError, http.client.HTTPException):  # no listener is open yet
-                assert time.monotonic() < until, self.log_tail()
-            time.sleep(0.05)
+                return None
+
+        return until(version, pause=0.05, log=self.log_tail)
 
     def _command(self) -> list[str]:
         return [str(self.program), "-c", str(self.config)]

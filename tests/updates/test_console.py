@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,8 +11,8 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
-from tests.process import READY_SECONDS_MAX
 from tests.updates.programs import NEW, OLD, Box, make_program, make_update
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -33,16 +32,15 @@ def box(tmp_path: Path) -> Iterator[Box]:
 
 def awaited(client: Client, version: str) -> Any:
     """Wait until `version` is running, and return the console's update status."""
-    until = time.monotonic() + READY_SECONDS_MAX
-    while True:
-        assert time.monotonic() < until
+
+    def status() -> Any:
         try:
             told = client.ask("GET", "/api/update")
         except OSError:
-            told = {}  # the node is restarting
-        if told.get("version") == version:
-            return told
-        time.sleep(0.2)
+            return None  # the node is restarting
+        return told.get("version") == version and told
+
+    return until(status, pause=0.2)
 
 
 @pytest.mark.tier("slow")
@@ -75,9 +73,7 @@ def test_it_takes_a_signed_file_and_the_password(box: Box, tmp_path: Path) -> No
     assert client.ask("GET", "/api/update")["version"] == OLD
     assert client.ask("POST", "/api/update", fields) == {}
     assert awaited(client, NEW)["failed"] is None
-    until = time.monotonic() + READY_SECONDS_MAX
-    while box.version() != NEW:
-        assert time.monotonic() < until, box.log_tail()
+    until(lambda: box.version() == NEW, log=box.log_tail)
     assert PASSWORD not in box.log.read_text()
 
 

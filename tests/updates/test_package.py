@@ -7,7 +7,6 @@ same test on a real Debian system.
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.privileged.host import INSTALLED, SimBox, Twin
 from tests.updates.programs import FOLDER_SCRIPT, KEY, NEW, OLD, make_program, make_update
+from tests.waiting import until
 
 CONTENT = b"a package" * 100_000
 
@@ -64,10 +64,7 @@ def install(client: Client, tmp_path: Path) -> Any:
     assert taken.json == {"version": NEW, "date": "2026-12-31"}
     assert client.ask("GET", "/api/update")["ready"] == NEW
     client.ask("POST", "/api/update", {"version": NEW, "password": PASSWORD})
-    until = time.monotonic() + 60
-    while (tmp_path / "state" / "package.deb").exists():
-        assert time.monotonic() < until
-        time.sleep(0.1)
+    until(lambda: not (tmp_path / "state" / "package.deb").exists())
     return client.ask("GET", "/api/update")
 
 

@@ -12,7 +12,6 @@ import pytest
 
 from garage_lite.updates.plan import UpdateStage, decode
 from selftest import family
-from tests.process import READY_SECONDS_MAX
 from tests.updates.programs import (
     HOLD,
     NEW,
@@ -23,6 +22,7 @@ from tests.updates.programs import (
     make_program,
     make_update,
 )
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "0.3.0"
@@ -111,10 +111,7 @@ def test_a_reload_does_not_end_a_trial(node: ProgramNode, release: Path, outcome
     if "rolled back" in outcome:
         os.kill(child, signal.SIGKILL)
     node.hold_file.unlink()
-    until = time.monotonic() + READY_SECONDS_MAX
-    while outcome not in node.log.read_text():
-        assert time.monotonic() < until, node.log_tail()
-        time.sleep(0.05)
+    until(lambda: outcome in node.log.read_text(), log=node.log_tail)
     assert node.running_version() == node.version() == (OLD if "rolled back" in outcome else NEW)
     assert "A signal ended the trial" not in node.log.read_text()
     node.stop()

@@ -22,6 +22,7 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.cluster.replicas import Member, Replicas, node_id
+from tests.waiting import until_async
 
 SHARED = [table for tables in SYNCED_TABLES.values() for table in tables] + [Table.INLINE]
 
@@ -112,9 +113,7 @@ class Syncing(Replicas):
         """Run the workers until `holds()` is true. Raises TimeoutError after `seconds`."""
         running = asyncio.create_task(self.rounds(*numbers, seconds=10 * seconds))
         try:
-            async with asyncio.timeout(seconds):
-                while not holds():  # noqa: ASYNC110
-                    await asyncio.sleep(0.5)
+            await until_async(holds, seconds, pause=0.5)
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)

@@ -20,6 +20,7 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects import quotas
 from garage_lite.core.store.objects.delete import DeleteKey
 from tests.core.store.world import Bytes, World, pattern
+from tests.waiting import until_async
 
 QUOTA = 30_000
 FREE = 20_000
@@ -170,8 +171,8 @@ async def test_a_stalled_write_keeps_its_share(w: World, monkeypatch, key, error
     if key == b"old":
         await w.put(key, pattern(QUOTA))
     stalled = asyncio.create_task(w.put(key, Stalled(pattern(QUOTA))))
-    while not any(one.reserved.written_bytes for one in w.storage.quotas._writes.values()):  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    writes = w.storage.quotas._writes
+    await until_async(lambda: any(one.reserved.written_bytes for one in writes.values()), pause=0)
     with pytest.raises(error):
         await w.put(key, pattern(QUOTA))
     stalled.cancel()

@@ -17,6 +17,7 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from tests.core.store.multipart.uploads import complete, create, put_part
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
+from tests.waiting import until_async
 
 KEYS = [b"a", b"b", b"b/c", b"\0", b"long" * 200]
 SIZES = [0, 1, 99, 100, 101, BLOCK, 2 * BLOCK + 1, 4 * BLOCK + 500]
@@ -147,8 +148,7 @@ async def test_what_a_dead_writer_left_behind_goes(tmp_path: Path) -> None:
         w.storage.options = replace(OPTIONS, batch_blocks=1, staged_blocks=1)
         put = asyncio.create_task(w.put(b"key", Stalled(pattern(9 * BLOCK))))
         await stopped.wait()
-        while w.budget.detached or len(w.blocks.store.leases):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until_async(lambda: not w.budget.detached and not len(w.blocks.store.leases))
         await w.metadata.close()
         put.cancel()
         with pytest.raises(asyncio.CancelledError):

@@ -23,6 +23,7 @@ from tests.core.cluster.block.block_cluster import (
     rows_of,
 )
 from tests.sim.harness.loop import run
+from tests.waiting import until_async
 
 BLOCK = named(noise(1, 100))
 ROWS = rows_of(BLOCK, 100, 1)
@@ -48,12 +49,9 @@ async def plant(w: BlockCluster, numbers: Sequence[int], rows: Sequence[Change])
 
 async def ended(node: Node) -> WorkerStatus:
     """Wait for the most recently added worker to finish, and return its status."""
-    async with asyncio.timeout(3000):
-        while (  # noqa: ASYNC110 - its end is no event
-            status := node.workers.runner.status()[-1]
-        ).state is not WorkerState.DONE:
-            await asyncio.sleep(20)
-    return status
+    runner = node.workers.runner
+    await until_async(lambda: runner.status()[-1].state is WorkerState.DONE, 3000, pause=20)
+    return runner.status()[-1]
 
 
 async def repair(w: BlockCluster, number: int, kind: type[VersionRepair | BlockRefRepair]) -> int:

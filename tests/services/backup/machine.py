@@ -4,7 +4,6 @@ import re
 import shlex
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 from tests.process import PROGRAM, REGION, NodeProcess
@@ -13,13 +12,6 @@ from tests.sigv4 import Client, Signer
 MANUAL = Path(__file__).parents[3] / "garage_lite/web/manual"
 BUCKET = "photos"
 SECONDS_MAX = 120
-
-
-def until(condition):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def command(*words, **options):

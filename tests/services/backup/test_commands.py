@@ -18,9 +18,10 @@ from garage_lite.services.backup.host import Host
 from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM
 from tests.release.nodes import request
-from tests.services.backup.machine import command, until
+from tests.services.backup.machine import command
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import SimHost
+from tests.waiting import until
 from tests.web.admin.schema_check import Checker
 from tests.web.certificates import make_certificate
 

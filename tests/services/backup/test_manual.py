@@ -8,7 +8,8 @@ import shutil
 import pytest
 
 from tests.durability.load import Owed, Writer, settle
-from tests.services.backup.machine import BUCKET, examples, until
+from tests.services.backup.machine import BUCKET, examples
+from tests.waiting import until
 
 COPY_BY_HAND = "A snapshot and a copy of the data directory"
 LOST_METADATA = "A single node lost its metadata"

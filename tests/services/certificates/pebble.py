@@ -13,20 +13,12 @@ import socket
 import ssl
 import subprocess
 import threading
-import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from tests.process import NodeProcess, free_ports
+from tests.waiting import until
 
 DOMAIN = "box.test"
-
-
-def wait_for(condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "the condition was never met"
-        time.sleep(0.1)
-    return found
 
 
 def is_listening(port):
@@ -65,7 +57,7 @@ class Pebble:
             words += [f"-dns01=127.0.0.1:{self.dns}", f"-management=127.0.0.1:{self._dns_control}"]
             stop.callback(_end, self._launch(words))
             stop.callback(self.stop)
-            wait_for(lambda: is_listening(self._dns_control) and is_listening(self.dns))
+            until(lambda: is_listening(self._dns_control) and is_listening(self.dns))
             self.dns_api = stop.enter_context(self._dns_api())
             self._stop = stop.pop_all()
         return self
@@ -94,7 +86,7 @@ class Pebble:
         (self._directory / "pebble.json").write_text(json.dumps({"pebble": settings}))
         words = ["pebble", "-config=pebble.json", f"-dnsserver=127.0.0.1:{self.dns}"]
         self._server = self._launch(words)
-        wait_for(lambda: is_listening(self._acme) and is_listening(self._management))
+        until(lambda: is_listening(self._acme) and is_listening(self._management))
         trust = ssl.create_default_context(cafile=self.ca_file)
         connection = http.client.HTTPSConnection("127.0.0.1", self._management, context=trust)
         self.root = fetch(connection, "GET", "/roots/0")[2].decode()

@@ -20,8 +20,8 @@ from tests.services.certificates.pebble import (
     fetch,
     is_listening,
     plain,
-    wait_for,
 )
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -241,5 +241,5 @@ def test_renewal_without_a_restart_and_its_failure(start):
         seen.add(node.served_certificate(DOMAIN))
         return len(seen) == 3
 
-    wait_for(has_renewed_by_itself, 300)
+    until(has_renewed_by_itself, 300, pause=0.1)
     node.stop()

@@ -17,6 +17,7 @@ from garage_lite.services.certificates.schedule import HOUR_MS
 from garage_lite.services.certificates.service import HttpsService
 from garage_lite.services.certificates.settings import HttpsSettings
 from garage_lite.system import SystemClock
+from tests.waiting import until_async
 
 SETTINGS = HttpsSettings("box.test", "me@example.org", True, directory_url="https://ca.test/dir")
 RATE_LIMITED = "echo 'acme: error: 429 :: urn:ietf:params:acme:error:rateLimited :: no'; exit 1"
@@ -42,17 +43,8 @@ async def running(directory, script):
         await service.stop(0)
 
 
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not (found := await asyncio.to_thread(condition)):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-    return found
-
-
 async def outcome(service):
-    async with asyncio.timeout(60):
-        while service.certificates()[0].is_busy:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until_async(lambda: not service.certificates()[0].is_busy)
     return service.certificates()[0]
 
 
@@ -62,7 +54,7 @@ async def test_the_backoff_survives_a_restart(tmp_path):
         first = await outcome(service)
     assert first.record.error.startswith("The certificate authority's rate limit was reached.")
     assert first.due_ms > SystemClock().now_ms() + 2 * HOUR_MS
-    environment = await until((tmp_path / "env").read_text)
+    environment = await until_async((tmp_path / "env").read_text)
     assert "LD_LIBRARY_PATH" not in environment and "GARAGE_" not in environment
     async with running(tmp_path, RATE_LIMITED) as service:
         assert service.settings == SETTINGS and service.certificates() == [first]
@@ -74,7 +66,7 @@ async def test_stopping_ends_lego_and_does_not_delay_the_order(tmp_path):
     pid_file = tmp_path / "pid"
     async with running(tmp_path, f"echo $$ > {pid_file}; exec sleep 600") as service:
         await service.change(lambda _: SETTINGS)
-        pid = await until(lambda: pid_file.exists() and pid_file.read_text().strip())
+        pid = await until_async(lambda: pid_file.exists() and pid_file.read_text().strip())
     assert not await asyncio.to_thread(Path(f"/proc/{pid}").exists)
     async with running(tmp_path, RATE_LIMITED) as service:
         assert (await outcome(service)).record.failures == 1

@@ -1,6 +1,5 @@
 """Two nodes and a mirror between them, through a proxy that injects faults."""
 
-import asyncio
 from dataclasses import replace
 from functools import partial
 
@@ -15,16 +14,11 @@ from garage_lite.services.transfer.mirror import destination, service
 from garage_lite.services.transfer.mirror.record import Settings
 from garage_lite.services.transfer.mirror.service import Mirrors, MirrorServices
 from tests.services.transfer.proxy import FaultyProxy
+from tests.waiting import until_async
 from tests.web.world import S3World
 
 PARTS = (b"a" * 6000, b"b" * 7000, b"c" * 10)
 HERE = bytes(range(32))
-
-
-async def until(condition):
-    async with asyncio.timeout(120):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 class NeverRestored:
@@ -66,7 +60,7 @@ class Pair:
         return await self.finished()
 
     async def finished(self):
-        await until(lambda: not self.record.requested)
+        await until_async(lambda: not self.record.requested, pause=0.002)
         return self.record.last_run
 
     async def run(self):

@@ -20,9 +20,10 @@ from garage_lite.services.transfer.mirror.destination import SOURCE_ETAG
 from garage_lite.services.transfer.mirror.loader import MirrorLoader
 from garage_lite.services.transfer.mirror.service import Mirrors
 from tests.services.transfer import proxy as faults
-from tests.services.transfer.mirror_pair import p, until
+from tests.services.transfer.mirror_pair import p
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
 from tests.services.transfer.sample_keys import ODD_KEYS
+from tests.waiting import until_async
 
 __all__ = ["p"]
 
@@ -207,7 +208,7 @@ async def test_a_restart_aborts_the_unfinished_upload_and_resumes(p):
     await p.put_parts("large")
     stalled = p.proxy.inject(faults.stall, target="partNumber=2")
     await p.mirrors.create(p.settings())
-    await until(lambda: stalled.hits)
+    await until_async(lambda: stalled.hits)
     p.proxy.inject(faults.disconnect, times=ALWAYS)
     await p.mirrors.stop()
     assert len([each async for each in p.remote.list_uploads("dst")]) == 1
@@ -222,7 +223,7 @@ async def test_pausing_aborts_the_upload_and_resuming_finishes_it(p, monkeypatch
     await p.put_parts("large")
     stalled = p.proxy.inject(faults.stall, target="partNumber=2")
     await p.mirrors.create(p.settings())
-    await until(lambda: stalled.hits)
+    await until_async(lambda: stalled.hits)
     await p.mirrors.update("m", {"paused": True}, {})
     assert [each async for each in p.remote.list_uploads("dst")] == []
     with pytest.raises(InvalidArgument, match="paused"):
@@ -236,7 +237,7 @@ async def test_tags_arrive_whether_or_not_the_server_is_known_to_store_them(p):
     keys = [f"k{number:02}" for number in range(2 * service.CONCURRENCY)]
     for key in keys:
         await p.put(key, headers={"x-amz-tagging": "a=b%20c"})
-    others_done = partial(until, lambda: p.proxy.count("PUT", f"/{keys[-1]}"))
+    others_done = partial(until_async, lambda: p.proxy.count("PUT", f"/{keys[-1]}"))
     p.proxy.inject(faults.before(others_done), method="PUT", target="/k00")
     await p.add()
     for key in keys:

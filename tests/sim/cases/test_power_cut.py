@@ -38,6 +38,7 @@ from tests.sim.cases.contents import content_of
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
+from tests.waiting import until_async
 
 SEEDS = int(os.environ.get("POWER_CUT_SEEDS", "30"))
 CUTS = 4
@@ -143,9 +144,7 @@ async def check_nothing_left_over(node: Node) -> None:
     queued for deletion. A block that was appended just before the cut is found by the scrub."""
     scrub = node.workers.scrub
     await scrub.command("start")
-    async with asyncio.timeout(600):
-        while scrub.state.phase is not ScrubPhase.WAITING:  # noqa: ASYNC110
-            await asyncio.sleep(0.1)
+    await until_async(lambda: scrub.state.phase is ScrubPhase.WAITING, 600, pause=0.1)
     tables = node.tables
     for table in (Table.PENDING, Table.CASCADE):
         async for keys, _ in tables.scan(bytes((table,)), bytes((table + 1,))):

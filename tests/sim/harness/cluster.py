@@ -34,6 +34,7 @@ from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimClock, SimEntropy, SimLoop
 from tests.sim.harness.network import SimNetwork, SimPeers, Weather
+from tests.waiting import until_async
 
 T = TypeVar("T")
 
@@ -317,9 +318,7 @@ class Cluster:
 
     async def until(self, holds: Callable[[], bool], seconds: float = START_SECONDS) -> None:
         """Wait until `holds()` is true. Raises TimeoutError after `seconds`."""
-        async with asyncio.timeout(seconds):
-            while not holds():  # noqa: ASYNC110 - what is waited for has no event
-                await asyncio.sleep(0.05)
+        await until_async(holds, seconds, pause=0.05)
 
     # --- fault injection
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from garage_lite.core.crdt import LwwMap
@@ -31,11 +29,7 @@ class Attacked(Versioned):
 
     async def purge(self, after, operation="PurgeBucketWrites", **more):
         job = await self.do(operation, {"bucketId": self.hex, "after": after, **more})
-        while job["state"] == "running":
-            await asyncio.sleep(0.001)
-            jobs = await self.do("ListBucketPurges", {"bucketId": self.hex})
-            (job,) = (each for each in jobs if each["id"] == job["id"])
-        return job
+        return await self.ended(job, "ListBucketPurges")
 
     async def preview(self, after, **more):
         return await self.purge(after, "PreviewBucketPurge", **more)
@@ -127,9 +121,7 @@ async def test_a_canceled_purge_says_so(bucket, monkeypatch):
     request = {"bucketId": bucket.hex, "after": then, "allKeys": True}
     job = await bucket.do("PurgeBucketWrites", request)
     await bucket.do("CancelBucketPurge", {"bucketId": bucket.hex, "id": job["id"]})
-    while job["state"] == "running":
-        await asyncio.sleep(0.001)
-        (job,) = await bucket.do("ListBucketPurges", {"bucketId": bucket.hex})
+    job = await bucket.ended(job, "ListBucketPurges")
     assert job["state"] == "canceled"
     assert len(await bucket.versions()) == 50 - job["versions"]["objects"] > 0
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,6 +20,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from tests.core.layout.build import node
 from tests.process import REGION, NodeProcess, free_ports
+from tests.waiting import until
 from tests.web.admin.conftest import HERE, Lone
 from tests.web.admin.garage_series import DASHBOARD, SERIES
 
@@ -141,8 +141,8 @@ def test_real_traffic_moves_the_series_by_as_much(running: Node) -> None:
     assert after.value("block_ram_buffer_free_kb") > 10_000
     disk = {name: after.value(f"garage_local_disk_{name}", volume="data") for name in ROOM}
     assert 0 < disk["avail"] <= disk["total"]
-    while not scrape(running).value("garage_lite_event_loop_lag_count"):
-        time.sleep(0.1)  # the first sample is taken after a second
+    # The first sample is taken after a second.
+    until(lambda: scrape(running).value("garage_lite_event_loop_lag_count"), pause=0.1)
     check_names(after)
     assert set(DASHBOARD) <= set(SERIES)
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.web.admin.protocol.fields import format_date
+from tests.waiting import until_async
 from tests.web.admin.checked_calls import Answers
 from tests.web.admin.handlers.objects import Content
 
@@ -56,12 +55,15 @@ class Versioned:
     async def start(self, to, **more):
         return await self.do("RestoreBucket", {"bucketId": self.hex, "to": to, **more})
 
-    async def ended(self, job):
-        while job["state"] == "running":
-            await asyncio.sleep(0.001)
-            jobs = await self.do("ListBucketRestores", {"bucketId": self.hex})
-            (job,) = (each for each in jobs if each["id"] == job["id"])
-        return job
+    async def ended(self, job, listing="ListBucketRestores"):
+        async def final_state():
+            jobs = await self.do(listing, {"bucketId": self.hex})
+            (now,) = (each for each in jobs if each["id"] == job["id"])
+            return now["state"] != "running" and now
+
+        return (
+            await until_async(final_state, 900, pause=0.001) if job["state"] == "running" else job
+        )
 
     async def restore(self, to, confirm=True, **more):
         return await self.ended(await self.start(to, confirm=confirm, **more))

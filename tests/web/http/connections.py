@@ -11,6 +11,7 @@ import pytest
 from garage_lite.web.http.middleware import Endpoint
 from garage_lite.web.http.request import HttpExchange, SentResponse
 from tests.sigv4 import UNSIGNED
+from tests.waiting import until_async
 from tests.web.world import S3World, request_bytes
 
 FAST_PATH_ONLY = pytest.mark.parametrize("http_handler", ["fast"], indirect=True)
@@ -21,11 +22,6 @@ def signed(w: S3World, method: str, path: str, body: bytes | None = None, **more
     if body is not None:
         headers["Content-Length"] = str(len(body))
     return request_bytes(method, path, {**headers, **more}, body or b"")
-
-
-async def until(holds: Callable[[], bool]) -> None:
-    while not holds():  # noqa: ASYNC110
-        await asyncio.sleep(0.005)
 
 
 class Gate:
@@ -55,4 +51,4 @@ class Gate:
 
     async def until_entered(self, count: int) -> None:
         async with asyncio.timeout(10):
-            await until(lambda: self.entered >= count)
+            await until_async(lambda: self.entered >= count)

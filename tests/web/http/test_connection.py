@@ -26,7 +26,8 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.service import S3Service
-from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
+from tests.waiting import until_async
+from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed
 from tests.web.listener import listen
 from tests.web.world import S3World, Wire
 
@@ -121,7 +122,7 @@ async def test_no_more_is_received_than_is_read(
         (connection,) = w.server._web_server.connections
         transport: Any = connection.transport
         async with asyncio.timeout(10):
-            await until(lambda: not transport.is_reading())
+            await until_async(lambda: not transport.is_reading())
         assert gate.payloads[0].total_bytes <= 3 * http_connection.BODY_RECEIVE_BYTES_MAX
         gate.opened.set()
         assert (await wire.answer()).status == 404
@@ -211,7 +212,7 @@ async def test_who_goes_away_is_not_worked_for(
         cut.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, reset)
         cut.writer.transport.abort()
         async with asyncio.timeout(10):
-            await until(lambda: gate.cancelled == 2)
+            await until_async(lambda: gate.cancelled == 2)
 
 
 class Leaving(asyncio.Transport):
@@ -259,10 +260,10 @@ async def test_who_says_goodbye_early_is_no_fault_of_the_server(
         await wire.send(signed(w, "GET", "/bucket/k"))
         connections = w.server._web_server.connections
         async with asyncio.timeout(10):
-            await until(lambda: any(each.writing_paused for each in connections))
+            await until_async(lambda: any(each.writing_paused for each in connections))
             wire.writer.write_eof()
             await wire.reader.read()
-            await until(lambda: "GET /bucket/k" in caplog.text)
+            await until_async(lambda: "GET /bucket/k" in caplog.text)
         wire.close()
         await wire.writer.wait_closed()
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
@@ -298,7 +299,7 @@ async def test_an_upload_under_way_is_taken_to_its_end(tmp_path: Path) -> None:
         wire, content = await w.wire(), b"x" * 500_000
         request = signed(w, "PUT", "/bucket/k", content)
         await wire.send(request[:-200_000])
-        await until(lambda: w.server.in_flight == 1)
+        await until_async(lambda: w.server.in_flight == 1)
         stopping = asyncio.create_task(w.server.stop(5))
         await asyncio.sleep(0.05)
         await wire.send(request[-200_000:])

@@ -4,7 +4,8 @@ import pytest
 
 from garage_lite.core.limits import MIB
 from garage_lite.web.http import discard
-from tests.web.http.connections import signed, until
+from tests.waiting import until_async
+from tests.web.http.connections import signed
 from tests.web.world import S3World
 
 pytestmark = pytest.mark.usefixtures("http_handler")
@@ -26,7 +27,7 @@ async def test_the_whole_body_is_read_after_the_response(tmp_path):
     async with S3World(tmp_path) as w:
         wire = await refused_upload(w, 16 * MIB)
         (connection,) = w.server._web_server.connections
-        await until(lambda: connection.is_discarding)
+        await until_async(lambda: connection.is_discarding)
         assert w.server.in_flight == 0
         for _ in range(16):
             await wire.send(bytes(MIB))

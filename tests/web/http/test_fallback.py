@@ -24,7 +24,8 @@ from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.http import connection, fallback, internals, limits
 from garage_lite.web.s3.body import stream
-from tests.web.http.connections import signed, until
+from tests.waiting import until_async
+from tests.web.http.connections import signed
 from tests.web.world import S3World, Wire
 
 ROOT = Path(__file__).parents[3]
@@ -124,7 +125,7 @@ async def test_an_endless_head_is_not_read_and_its_connection_is_closed(
         (served,) = w.server._web_server.connections
         transport = served.transport
         await wire.send(b"GET / HTTP/1.1\r\n" + 9 * (b"x-padding: " + b"a" * 4000 + b"\r\n"))
-        await until(lambda: not transport.is_reading())
+        await until_async(lambda: not transport.is_reading())
         assert not transport.is_closing()
         assert await wire.ended()
         wire.close()
@@ -141,7 +142,7 @@ async def test_bad_trailers_store_nothing(tmp_path, monkeypatch, caplog, http_ha
         wire = await w.wire()
         head = signed(w, "PUT", "/bucket/k", None, **{"Transfer-Encoding": "chunked"})
         await wire.send(head + b"1\r\nx\r\n0\r\n")
-        await until(lambda: w.server.in_flight == 1)
+        await until_async(lambda: w.server.in_flight == 1)
         await wire.send(rest)
         assert (await wire.answer()).status == 400
         assert await wire.ended()

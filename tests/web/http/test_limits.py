@@ -18,8 +18,9 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
 from garage_lite.web.s3.service import S3Service
+from tests.waiting import until_async
 from tests.web.certificates import make_certificate
-from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed, until
+from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed
 from tests.web.http.tls_client import seen
 from tests.web.listener import listen
 from tests.web.world import S3World, Wire
@@ -110,13 +111,13 @@ async def test_who_reads_no_answers_gets_no_more_and_loses_his_place(
     transport = connection.transport
     transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * KIB)
     deaf.writer.write(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n" * 100_000)
-    await until(lambda: connection.writing_paused)
+    await until_async(lambda: connection.writing_paused)
     await asyncio.sleep(1)
     assert transport.get_write_buffer_size() < limits.WRITE_BUFFER_BYTES + KIB
     for _ in range(PLACES - 1):
         await connect(begun_put(w))
     monkeypatch.setattr(limits, "STALLED_SECONDS", 0)
-    await until(lambda: connection.writing_paused)
+    await until_async(lambda: connection.writing_paused)
     assert (await w.call("GET", "/bucket")).status == 200
     assert connection not in w.server._web_server.connections
 
@@ -151,7 +152,7 @@ async def test_handshakes_have_places_too(w: S3World, connect: Connect, tmp_path
     assert await silent[0].ended()
     for wire in silent:
         wire.close()
-    await until(lambda: not door._web_server._transports)
+    await until_async(lambda: not door._web_server._transports)
     await door.stop(1)
 
 
@@ -174,16 +175,16 @@ async def test_big_documents_share_a_bound(
     monkeypatch.setattr(stream, "DOCUMENTS_BYTES_MAX", MIB)
     small = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
     slow = await connect(signed(w, "PUT", "/other", b" " * MIB)[:-1])
-    await until(lambda: sum(stream._documents.values()) > 950 * KIB)
+    await until_async(lambda: sum(stream._documents.values()) > 950 * KIB)
     assert [await enable(small.ljust(200 * KIB)), await enable(small)] == [503, 200]
     slow.close()
-    await until(lambda: not stream._documents)
+    await until_async(lambda: not stream._documents)
     assert await enable(small.ljust(200 * KIB)) == 200
 
 
 async def test_the_kernel_queues_little_for_a_client(w: S3World, connect: Connect) -> None:
     await connect()
-    await until(lambda: bool(w.server._web_server.connections))
+    await until_async(lambda: bool(w.server._web_server.connections))
     connection: Any = w.server._web_server.connections[0]
     accepted = connection.transport.get_extra_info("socket")
     limit = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT)

@@ -19,6 +19,7 @@ import pytest_asyncio
 
 from garage_lite.web.s3.body import stream as web_body
 from tests.sigv4 import UNSIGNED
+from tests.waiting import until_async
 from tests.web.world import Answer, S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")
@@ -279,7 +280,5 @@ async def test_aborted_uploads_leave_nothing(w: S3World) -> None:
         await wire.send(put_head(w, {"Content-Length": "1000000"}) + b"x" * 30_000)
         await asyncio.sleep(0.002)
         wire.writer.transport.abort()
-    async with asyncio.timeout(40):
-        while w.server.in_flight:  # noqa: ASYNC110 - its end is no event
-            await asyncio.sleep(0.01)
+    await until_async(lambda: not w.server.in_flight, 40)
     await nothing_stored(w)

@@ -15,7 +15,6 @@ import signal
 import socket
 import ssl
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -26,6 +25,7 @@ import pytest
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from tests.process import REGION, NodeProcess, free_ports
+from tests.waiting import until
 from tests.web.certificates import make_certificate
 
 HOST = "blog.web.localhost"
@@ -185,10 +185,7 @@ def test_a_website_from_end_to_end(site: Site) -> None:
         shutil.move(source, target)
     assert site.process is not None
     site.process.send_signal(signal.SIGHUP)
-    deadline = time.monotonic() + 5
-    while before in site.shown():
-        assert time.monotonic() < deadline, site.log_tail()
-        time.sleep(0.05)
+    until(lambda: before not in site.shown(), 5, log=site.log_tail)
     assert site.curl(f"{site.url}/docs/").encode() == PAGE
 
     site.cli("bucket", "website", "--deny", "blog")

@@ -20,8 +20,9 @@ from garage_lite.core.net.rpc.peers import NoPeers
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.wire.features import FEATURE_LEVEL, Feature
 from garage_lite.core.wire.hello import Hello
-from tests.core.net.mesh.mesh_world import MeshNode, nodes, until
+from tests.core.net.mesh.mesh_world import MeshNode, nodes
 from tests.core.tables_on_disk import TablesOnDisk
+from tests.waiting import until_async
 
 FEATURE = Feature.FEATURE_LEVELS
 STORAGE = NodeRole("zone", 10**9)
@@ -132,7 +133,7 @@ async def test_a_level_is_saved_only_after_the_trial(w: World, ends: bool) -> No
     on_trial = {w.b.id}
     w.gate.is_on_trial = on_trial.__contains__
     await w.connect(w.b)
-    await until(lambda: w.a.kept.get(STATE_NAME))
+    await until_async(lambda: w.a.kept.get(STATE_NAME))
     if ends:
         on_trial.clear()
     await w.b.stop()
@@ -148,7 +149,7 @@ async def test_an_upgrade_raises_the_level_and_a_rollback_lowers_it(
     for released in (True, False, True):
         await w.restart_peer(w.b, released=released)
         await (w.b.running.connect_to(w.a.peer) if peer_dials else w.connect(w.b))
-        await until(lambda: w.a.running.connected() and w.b.running.connected())
+        await until_async(lambda: w.a.running.connected() and w.b.running.connected())
         assert await w.a.can_call(w.b)
         assert w.gate.supports(FEATURE) is not released
 
@@ -159,11 +160,11 @@ async def test_a_node_that_is_down_counts_with_its_last_level_across_a_restart(
 ) -> None:
     await w.apply({w.a: STORAGE, w.b: STORAGE})
     await w.connect(w.b)
-    await until(lambda: w.a.kept.get(STATE_NAME))
+    await until_async(lambda: w.a.kept.get(STATE_NAME))
     await w.restart_peer(w.b, released=rolled_back)
     await w.connect(w.b)
     await w.b.stop()
-    await until(lambda: not w.a.running.connected())
+    await until_async(lambda: not w.a.running.connected())
     assert w.gate.supports(FEATURE) is not rolled_back
     await w.restart()
     assert w.gate.supports(FEATURE) is not rolled_back
@@ -227,8 +228,8 @@ async def test_a_failed_save_is_logged_and_retried(
     with monkeypatch.context() as patched:
         patched.setattr(w.a.kept, "set", failing)
         await w.connect(w.b)
-        await until(lambda: "could not be saved" in caplog.text)
-    await until(lambda: w.a.kept.get(STATE_NAME))
+        await until_async(lambda: "could not be saved" in caplog.text)
+    await until_async(lambda: w.a.kept.get(STATE_NAME))
     assert FeatureGate(w.layout, NoPeers(), w.a.kept).level_of(w.b.id) == FEATURE_LEVEL
 
 
@@ -240,7 +241,7 @@ async def test_only_the_levels_of_former_peers_without_a_role_are_forgotten(
     for peer in (w.b, w.c):
         await w.connect(peer)
         await peer.stop()
-        await until(lambda: not w.a.running.connected())
+        await until_async(lambda: not w.a.running.connected())
     d = MeshNode(4, w.a.settings)
     await d.start()
     await w.connect(d)

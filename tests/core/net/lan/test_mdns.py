@@ -9,8 +9,8 @@ from garage_lite.core.net.rpc.sockets import multicast_socket
 from garage_lite.core.wire.discovery.dns import DnsMessage, address_record, encode
 from garage_lite.core.wire.discovery.mdns import ServiceInfo
 from garage_lite.system import SystemClock
-from tests.core.net.mesh.mesh_world import until
 from tests.process import free_ports
+from tests.waiting import until_async
 
 
 def node(name: str, host: str, port: int) -> MdnsResponder:
@@ -22,13 +22,15 @@ async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
     (port,) = free_ports(1)
     one, other = node("one", "127.0.0.2", port), node("other", "127.0.0.3", port)
     await one.start()
-    await until(lambda: len(one.neighbours()) == 1)
+    await until_async(lambda: len(one.neighbours()) == 1)
     await other.start()
-    await until(lambda: {each.instance for each in one.neighbours()} == {"one", "other"}, 30)
-    await until(lambda: {each.name for each in other.neighbours()} == {"garage", "garage-2"}, 30)
+    await until_async(lambda: {each.instance for each in one.neighbours()} == {"one", "other"}, 30)
+    await until_async(
+        lambda: {each.name for each in other.neighbours()} == {"garage", "garage-2"}, 30
+    )
     assert {one.host, other.host} == {"garage.local", "garage-2.local"}
     await other.stop()
-    await until(lambda: [each.instance for each in one.neighbours()] == ["one"], 30)
+    await until_async(lambda: [each.instance for each in one.neighbours()] == ["one"], 30)
     await one.stop()
 
 
@@ -61,7 +63,7 @@ async def test_a_new_address_of_the_machine_takes_no_name() -> None:
         "garage", lambda: ServiceInfo("one", 80, {}, tuple(hosts)), SystemClock(), port
     )
     await one.start()
-    await until(lambda: one.host is not None)
+    await until_async(lambda: one.host is not None)
     hosts.append("127.0.0.3")
     speaker = multicast_socket(GROUP, port)
     speaker.join(["127.0.0.3"])

@@ -18,7 +18,8 @@ from garage_lite.core.wire.discovery.port_mapping import (
     mapping_nonce,
 )
 from tests.core.net.lan.gateway import OUTSIDE, Gateway, router_of
-from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes
+from tests.waiting import until_async
 
 
 @pytest.mark.parametrize(("pcp", "outer"), [(True, 3902), (False, 3901)])
@@ -66,10 +67,10 @@ async def test_it_is_asked_again_for_as_long_as_somebody_wants_it(
         await asyncio.sleep(0.05)
         assert gateway.open == {}
         wanted[0] = True
-        await until(lambda: keeper.mapping)
+        await until_async(lambda: keeper.mapping)
         gateway.open.clear()
         keeper._due = 0.0
-        await until(lambda: gateway.open)
+        await until_async(lambda: gateway.open)
         await keeper.stop()
 
 
@@ -107,7 +108,7 @@ async def test_the_mapping_returns_after_the_router_restarts(pcp, monkeypatch) -
         gateway.open.clear()
         gateway.epoch = 0
         mapper.start(lambda: True)
-        await until(lambda: gateway.open)
+        await until_async(lambda: gateway.open)
         await mapper.stop()
     assert gateway.epoch_queries
 
@@ -145,7 +146,7 @@ async def test_peers_and_invitations_get_the_granted_address(monkeypatch) -> Non
         mapper = PortMapper(lambda: router, lambda: 3901, mesh.announce_mapped_address)
         await mapper.open()
         assert (await mesh.invite(60)).addresses == (*before, granted)
-        await until(lambda: granted in b.running.book.addresses(mesh.key.node))
+        await until_async(lambda: granted in b.running.book.addresses(mesh.key.node))
         await mapper.close()
         assert gateway.suggested[0] == 3901 and gateway.suggested[-1] == granted.port
         assert (await mesh.invite(60)).addresses == before

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -17,7 +16,10 @@ from garage_lite.core.net.rpc.session import JSON_API, RpcRequest
 from garage_lite.core.tracing import Span, Tracer
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.system import SystemClock, SystemEntropy
+from tests.waiting import until_async
 
+MESH_SECONDS_MAX = 15
+"""Time within which a mesh on the loopback interface must react to a change."""
 SECRET = b"s" * 32
 ANYWHERE = TcpAddress("127.0.0.1", 0)
 
@@ -106,14 +108,7 @@ async def nodes(count: int, **settings: Any) -> AsyncIterator[list[MeshNode]]:
             await node.stop()
 
 
-async def until(condition: Callable[[], Any], seconds: float = 15) -> None:
-    """Wait until `condition` holds, polling at least ten times per second."""
-    async with asyncio.timeout(seconds):
-        while not condition():  # noqa: ASYNC110 - many kinds of facts, no common event
-            await asyncio.sleep(0.02)
-
-
-async def full_mesh(among: list[MeshNode], seconds: float = 15) -> None:
+async def full_mesh(among: list[MeshNode], seconds: float = MESH_SECONDS_MAX) -> None:
     """Wait until each node is linked to every other."""
 
     def is_full() -> bool:
@@ -122,7 +117,7 @@ async def full_mesh(among: list[MeshNode], seconds: float = 15) -> None:
             for node in among
         )
 
-    await until(is_full, seconds)
+    await until_async(is_full, seconds)
 
 
 def address_of(node: MeshNode) -> Address:

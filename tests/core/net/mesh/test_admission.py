@@ -28,7 +28,16 @@ from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, decode, encode, network_key
 from garage_lite.system import SystemEntropy
-from tests.core.net.mesh.mesh_world import ANYWHERE, SECRET, Kept, MeshNode, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import (
+    ANYWHERE,
+    MESH_SECONDS_MAX,
+    SECRET,
+    Kept,
+    MeshNode,
+    full_mesh,
+    nodes,
+)
+from tests.waiting import until_async
 
 ME, JOINER, OTHER = (key_from_seed(bytes([n]) * 32) for n in (1, 101, 102))
 HERE = TcpAddress("192.0.2.1", 3901)
@@ -236,7 +245,7 @@ async def test_a_removed_node_is_shut_out_everywhere(caplog: pytest.LogCaptureFi
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
         await a.running.admission.remove(c.id)
-        await until(lambda: not c.running.connected())
+        await until_async(lambda: not c.running.connected(), MESH_SECONDS_MAX)
         await full_mesh([a, b])
         assert c.id not in b.running.book.nodes
         with pytest.raises(PeerFailed, match="was removed"):
@@ -248,7 +257,7 @@ async def test_a_removed_node_is_shut_out_everywhere(caplog: pytest.LogCaptureFi
                 with pytest.raises(PeerFailed, match="was removed"):
                     await removed.call(endpoint, None)
         await b.running.admission.admit(c.id)
-        await until(lambda: a.running.admission.admits(c.id))
+        await until_async(lambda: a.running.admission.admits(c.id), MESH_SECONDS_MAX)
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
 
@@ -261,8 +270,8 @@ async def test_a_node_away_while_another_is_removed_learns_of_it() -> None:
         await b.stop()
         await a.running.admission.remove(c.id)
         await b.start()
-        await until(lambda: not b.running.admission.admits(c.id))
-        await until(lambda: c.id not in b.running.connected())
+        await until_async(lambda: not b.running.admission.admits(c.id), MESH_SECONDS_MAX)
+        await until_async(lambda: c.id not in b.running.connected(), MESH_SECONDS_MAX)
 
 
 async def test_a_node_that_may_not_is_not_told_of() -> None:
@@ -271,7 +280,7 @@ async def test_a_node_that_may_not_is_not_told_of() -> None:
         stranger = MeshNode(9, a.settings)
         await a.running.admission.remove(stranger.id)
         await a.running.connect_to(b.peer)
-        await until(lambda: not b.running.admission.admits(stranger.id))
+        await until_async(lambda: not b.running.admission.admits(stranger.id), MESH_SECONDS_MAX)
         told = [[stranger.id, 0, [["192.0.2.9:1", 0]]]]
         await b.running.call(a.id, "mesh/gossip", ["news", told, []])
         assert stranger.id not in a.running.book.nodes

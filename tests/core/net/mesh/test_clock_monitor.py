@@ -21,8 +21,9 @@ from garage_lite.core.wire.clock_skew import GRACE_US, ClockState
 from garage_lite.node import Platform, running_node
 from garage_lite.server.main import CLOCK_FLOOR_US, _checked_cluster, _monitored_clock
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.core.net.mesh.mesh_world import SECRET, MeshNode, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import MESH_SECONDS_MAX, SECRET, MeshNode, full_mesh, nodes
 from tests.node_settings import settings
+from tests.waiting import until_async
 
 DAY = 86_400_000_000
 
@@ -50,7 +51,10 @@ async def join_all(all_nodes: list[MeshNode]) -> None:
     for other in all_nodes[1:]:
         await all_nodes[0].running.connect_to(other.peer)
     await full_mesh(all_nodes)
-    await until(lambda: all(len(n.running.skews_us()) == len(all_nodes) - 1 for n in all_nodes))
+    await until_async(
+        lambda: all(len(n.running.skews_us()) == len(all_nodes) - 1 for n in all_nodes),
+        MESH_SECONDS_MAX,
+    )
 
 
 async def restart_with(node: MeshNode, clock: WrongClock, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,7 +79,7 @@ async def test_one_wrong_clock_among_three(
         assert right.is_sane()
         assert f"The clock of node {c.id.hex()[:16]} is more than 10 seconds ahead" in caplog.text
         clock.off_us = 0
-        await until(lambda: wrong.assess().state is ClockState.GOOD)
+        await until_async(lambda: wrong.assess().state is ClockState.GOOD, MESH_SECONDS_MAX)
         wrong.check()
         assert wrong.is_sane()
         assert "clock" not in c.running.warnings.alarms
@@ -94,7 +98,7 @@ async def test_a_clock_that_was_never_set_waits_for_a_peer(monkeypatch: pytest.M
         assert unset.assess().state is ClockState.INSANE
         assert ClockMonitor(a.running, SystemClock(), floor_us).is_sane(), "who doubts has no vote"
         clock.off_us = 0
-        await until(lambda: unset.assess().state is ClockState.GOOD)
+        await until_async(lambda: unset.assess().state is ClockState.GOOD, MESH_SECONDS_MAX)
 
 
 async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
@@ -117,11 +121,13 @@ async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
         with pytest.raises(ClockInsane):
             await node.buckets.create(global_alias="photos")
         await mesh.connect_to(peer.peer)
-        await until(lambda: "behind its peers" in mesh.warnings.alarms["clock"])
+        await until_async(
+            lambda: "behind its peers" in mesh.warnings.alarms["clock"], MESH_SECONDS_MAX
+        )
         with pytest.raises(ClockInsane):
             await node.buckets.create(global_alias="photos")
         clock.off_us = 0
-        await until(lambda: "clock" not in mesh.warnings.alarms)
+        await until_async(lambda: "clock" not in mesh.warnings.alarms, MESH_SECONDS_MAX)
         await node.buckets.create(global_alias="photos")
 
 

@@ -30,14 +30,15 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import (
     ANYWHERE,
+    MESH_SECONDS_MAX,
     SECRET,
     MeshNode,
     address_of,
     full_mesh,
     nodes,
-    until,
 )
 from tests.process import free_ports
+from tests.waiting import until_async
 
 
 async def test_connect_from_one_node_makes_a_full_mesh() -> None:
@@ -94,7 +95,7 @@ async def test_round_trips_skews_and_facts_are_known() -> None:
     async with nodes(2) as (a, b):
         assert a.running.round_trip(b.id) == float("inf")
         await a.running.connect_to(b.peer)
-        await until(lambda: a.running.skews_us())
+        await until_async(lambda: a.running.skews_us(), MESH_SECONDS_MAX)
         assert 0 < a.running.round_trip(b.id) < 1
         assert abs(a.running.skews_us()[0]) < 1_000_000
         (view,) = a.running.peers()
@@ -132,7 +133,7 @@ async def test_a_restarted_node_is_found_again() -> None:
         await full_mesh([a, b, c])
         port = address_of(b)
         await b.stop()
-        await until(lambda: b.id not in a.running.connected())
+        await until_async(lambda: b.id not in a.running.connected(), MESH_SECONDS_MAX)
         view = next(view for view in a.running.peers() if view.node == b.id)
         assert not view.is_up
         assert view.seen_seconds_ago is not None
@@ -206,8 +207,12 @@ async def test_peers_tell_of_a_changed_address() -> None:
         await c.stop()
         await c.start()
         await full_mesh([a, b, c])
-        await until(lambda: a.running.book.addresses(c.id)[0] == address_of(c))
-        await until(lambda: b.running.book.addresses(c.id)[0] == address_of(c))
+        await until_async(
+            lambda: a.running.book.addresses(c.id)[0] == address_of(c), MESH_SECONDS_MAX
+        )
+        await until_async(
+            lambda: b.running.book.addresses(c.id)[0] == address_of(c), MESH_SECONDS_MAX
+        )
 
 
 async def test_a_node_that_accepts_no_connection_works() -> None:
@@ -237,7 +242,9 @@ async def test_two_that_accept_no_connection_talk_through_a_third() -> None:
         assert reply.payload == big
         port = address_of(hub)
         await hub.stop()
-        await until(lambda: not b.running.connected() and not c.running.connected())
+        await until_async(
+            lambda: not b.running.connected() and not c.running.connected(), MESH_SECONDS_MAX
+        )
         with pytest.raises(NotConnected):
             await b.can_call(c)
         await hub.start(bound=port)
@@ -263,11 +270,11 @@ async def test_a_relay_ends_with_its_links() -> None:
             await node.start(bound=None, bootstrap=(hub.peer,))
         await full_mesh([hub, b, c])
         await c.stop()
-        await until(lambda: not hub.running._relays.carried)
-        await until(lambda: set(b.running.connected()) == {hub.id})
+        await until_async(lambda: not hub.running._relays.carried, MESH_SECONDS_MAX)
+        await until_async(lambda: set(b.running.connected()) == {hub.id}, MESH_SECONDS_MAX)
         best = hub.running._links.best(b.id)
         assert best is not None
-        await until(lambda: best.session.is_idle)
+        await until_async(lambda: best.session.is_idle, MESH_SECONDS_MAX)
 
 
 async def test_what_a_node_does_not_relay(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -305,7 +312,7 @@ async def test_the_relay_learns_nothing_and_garbage_ends_the_link() -> None:
         reply = await b.running.call(a.id, "mesh/relay", c.id, stream=garbage())
         assert reply.stream is not None
         assert [piece async for piece in reply.stream] == []
-        await until(lambda: a.running._relays.carried == 0)
+        await until_async(lambda: a.running._relays.carried == 0, MESH_SECONDS_MAX)
         assert await b.can_call(c)
 
 
@@ -320,7 +327,9 @@ async def test_a_relayed_link_gives_way_to_a_direct_one() -> None:
         await c.stop()
         await c.start(bound=port)
         await full_mesh([hub, b, c])
-        await until(lambda: not any(view.relayed for view in b.running.peers()))
+        await until_async(
+            lambda: not any(view.relayed for view in b.running.peers()), MESH_SECONDS_MAX
+        )
 
 
 async def test_bootstrap_by_name_and_a_wrong_address_first() -> None:
@@ -398,7 +407,9 @@ async def test_wrong_secret_says_so_on_both_sides(caplog: pytest.LogCaptureFixtu
         await b.start(network_key=b"x" * 32)
         with pytest.raises(Unreachable, match="rpc_secret"):
             await b.running.connect_to(a.peer)
-        await until(lambda: "does not have this cluster's rpc_secret" in caplog.text)
+        await until_async(
+            lambda: "does not have this cluster's rpc_secret" in caplog.text, MESH_SECONDS_MAX
+        )
         assert not a.running.connected()
 
 
@@ -418,7 +429,7 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
         try:
             with pytest.raises(PeerFailed, match="Two nodes have the same identity"):
                 await copy.running.connect_to(a.peer)
-            await until(lambda: b.running.warnings.alarms)
+            await until_async(lambda: b.running.warnings.alarms, MESH_SECONDS_MAX)
             assert not copy.running.connected()
             assert await a.can_call(b)
             assert not b.running.warnings.has_duplicate_id(), "it was there first"
@@ -439,7 +450,7 @@ async def test_a_refused_twin_is_one_until_it_is_accepted(
         copy = MeshNode(2, MeshSettings(SECRET, ANYWHERE, bootstrap=(a.peer,)))
         await copy.start()
         try:
-            await until(copy.running.warnings.has_duplicate_id)
+            await until_async(copy.running.warnings.has_duplicate_id, MESH_SECONDS_MAX)
             with pytest.raises(PeerFailed, match="Two nodes have the same identity"):
                 await a.running.connector._dial_at(b.id, [address_of(copy)])
             assert copy.running.warnings.has_duplicate_id(), (
@@ -450,7 +461,9 @@ async def test_a_refused_twin_is_one_until_it_is_accepted(
                 await copy.running.connect_to(a.peer)
             else:
                 await a.running.connect_to(copy.peer)
-            await until(lambda: not copy.running.warnings.has_duplicate_id())
+            await until_async(
+                lambda: not copy.running.warnings.has_duplicate_id(), MESH_SECONDS_MAX
+            )
             assert await a.can_call(copy)
         finally:
             await copy.stop()
@@ -470,7 +483,9 @@ async def test_another_protocol_version_is_refused(caplog: pytest.LogCaptureFixt
         assert handshake.keys is not None
         sender = FrameSender(handshake.keys.send_key, handshake.keys.send_nonce)
         writer.write(sender.seal(b"garage-lite rpc 999"))
-        await until(lambda: "another version of the protocol" in caplog.text)
+        await until_async(
+            lambda: "another version of the protocol" in caplog.text, MESH_SECONDS_MAX
+        )
         assert key.node.hex()[:16] in caplog.text
         writer.close()
 
@@ -486,7 +501,7 @@ async def test_garbage_and_half_handshakes_harm_nobody(caplog: pytest.LogCapture
             writer.close()
         await b.running.connect_to(a.peer)
         assert await b.can_call(a)
-        await until(lambda: a.running.warnings.refused_links == 4)
+        await until_async(lambda: a.running.warnings.refused_links == 4, MESH_SECONDS_MAX)
         assert [line for line in caplog.messages if "Refused" in line] == [
             "Refused a connection from 127.0.0.1: it does not have this cluster's rpc_secret, or is"
             " not a Garage Lite node"

@@ -22,7 +22,15 @@ from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import PEERS_MAX
 from garage_lite.system import SystemEntropy
-from tests.core.net.mesh.mesh_world import SECRET, MeshNode, address_of, full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import (
+    MESH_SECONDS_MAX,
+    SECRET,
+    MeshNode,
+    address_of,
+    full_mesh,
+    nodes,
+)
+from tests.waiting import until_async
 
 
 @pytest.fixture(autouse=True)
@@ -89,11 +97,11 @@ async def freeze(node: MeshNode) -> None:
 async def test_a_silent_node_sinks_at_once_and_is_lost_soon() -> None:
     async with nodes(2, ping_seconds=0.5) as (a, b):
         await a.running.connect_to(b.peer)
-        await until(lambda: a.running.round_trip(b.id) < 0.1)
+        await until_async(lambda: a.running.round_trip(b.id) < 0.1, MESH_SECONDS_MAX)
         await freeze(b)
-        await until(lambda: a.running.round_trip(b.id) > 0.2)
+        await until_async(lambda: a.running.round_trip(b.id) > 0.2, MESH_SECONDS_MAX)
         assert b.id in a.running.connected()
-        await until(lambda: b.id not in a.running.connected(), 5)
+        await until_async(lambda: b.id not in a.running.connected(), 5)
 
 
 async def test_a_busy_node_is_not_lost() -> None:
@@ -116,7 +124,7 @@ async def test_a_half_open_link_is_noticed_and_replaced() -> None:
             await a.running.connect_to(Peer(b.id, await proxy.start(address_of(b))))
             await full_mesh([a, b])
             proxy.passing.clear()
-            await until(lambda: not a.running.connected() or not b.running.connected(), 5)
+            await until_async(lambda: not a.running.connected() or not b.running.connected(), 5)
             await full_mesh([a, b])
             assert await a.can_call(b)
         finally:
@@ -188,8 +196,8 @@ async def test_a_flood_of_links_from_one_peer_leaves_one(
         for _ in range(20):
             await b.running.connector.connect(a.peer)
         assert await a.can_call(b)
-        await until(lambda: len(a.running._links.links_to(b.id)) == 1)
-        await until(lambda: len(b.running._links.links_to(a.id)) == 1)
+        await until_async(lambda: len(a.running._links.links_to(b.id)) == 1, MESH_SECONDS_MAX)
+        await until_async(lambda: len(b.running._links.links_to(a.id)) == 1, MESH_SECONDS_MAX)
         assert await a.can_call(b)
         assert await b.can_call(a)
 
@@ -256,7 +264,7 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
         await good.running.connect_to(a.peer)
         async with RpcClient(a.peer, SECRET, SystemEntropy(), key) as deaf:
             await deaf.call(HELLO, Hello(bytes(BOOT_BYTES), 1, (), 0).to_wire())
-            await until(lambda: key.node in a.running.connected())
+            await until_async(lambda: key.node in a.running.connected(), MESH_SECONDS_MAX)
             link = deaf.session._link
             assert link._transport is not None
             link._transport.pause_reading()
@@ -264,13 +272,15 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
                 asyncio.create_task(deaf.call("echo", bytes(MIB - 100), timeout=30))
                 for _ in range(3 * MEMORY_MESSAGES_IN // MIB)
             ]
-            await until(lambda: a.calls.count(bytes(MIB - 100)) >= 3)
+            await until_async(lambda: a.calls.count(bytes(MIB - 100)) >= 3, MESH_SECONDS_MAX)
             assert await good.can_call(a)
-            await until(lambda: key.node not in a.running.connected())
+            await until_async(lambda: key.node not in a.running.connected(), MESH_SECONDS_MAX)
             (line,) = (each for each in caplog.messages if "Lost node" in each)
             assert f"{key.node.hex()[:16]} at 127.0.0.1: the node stopped responding" in line
             budget = a.running._server.budget
-            await until(lambda: budget.try_acquire(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN))
+            await until_async(
+                lambda: budget.try_acquire(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN), MESH_SECONDS_MAX
+            )
             budget.release(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
             assert await good.can_call(a)
             link.abort(Unreachable("the test is over"))

@@ -30,6 +30,7 @@ from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.frames import FrameReceiver, FrameSender
 from garage_lite.core.wire.mux import CALLS_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES, PeerFailed
 from garage_lite.system import SystemEntropy
+from tests.waiting import until_async
 
 SECRET = b"s" * 32
 KEY = key_from_seed(b"1" * 32)
@@ -107,12 +108,6 @@ def nothing_left(client: RpcClient) -> bool:
     return not session(client)._calls and not box._call_queues and box.queued_bytes == 0
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110 - of the other side's state, without a hook
-            await asyncio.sleep(0.01)
-
-
 async def test_values_come_back() -> None:
     async with serving() as server, server.client() as client:
         values: list[Any] = [None, True, 7, -1.5, "é", b"\xff", [1, [2]], {"a": {"b": []}}]
@@ -170,7 +165,7 @@ async def test_a_call_ends_in_time_and_the_work_for_it_too() -> None:
     async with serving() as server, server.client() as client:
         with pytest.raises(CallTimedOut, match=r"no answer to hang within 0.1 s"):
             await client.call("hang", None, timeout=0.1)
-        await until(lambda: server.cancelled == 1)
+        await until_async(lambda: server.cancelled == 1, 5)
         assert nothing_left(client)
         assert await client.call("echo", 1) == 1
 
@@ -186,7 +181,7 @@ async def test_calls_die_with_their_link() -> None:
             await call
         with pytest.raises(LinkLost):
             await client.call("echo", 1)
-        await until(lambda: server.cancelled == 1)
+        await until_async(lambda: server.cancelled == 1, 5)
 
 
 async def test_streams_both_ways() -> None:

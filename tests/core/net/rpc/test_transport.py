@@ -26,6 +26,7 @@ from garage_lite.core.wire.frames import WIDE_BODY_BYTES_MAX, WireDamaged
 from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.system import SystemEntropy
+from tests.waiting import until_async
 
 SECRET = b"s" * 32
 SERVER = key_from_seed(b"1" * 32)
@@ -75,9 +76,7 @@ class Serving:
         return link._user
 
     async def refused(self, count: int) -> None:
-        async with asyncio.timeout(10):
-            while self.listener.refused < count:  # noqa: ASYNC110 - a counter, no event
-                await asyncio.sleep(0.01)
+        await until_async(lambda: self.listener.refused >= count, 10)
 
     def raw(self) -> socket.socket:
         assert isinstance(self.address, TcpAddress)

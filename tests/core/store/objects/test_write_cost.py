@@ -20,6 +20,7 @@ from garage_lite.core.store.objects import writer
 from garage_lite.core.store.objects.requests import WriteCondition
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, pattern
+from tests.waiting import until_async
 
 CONTENT = pattern(BLOCK // 2)
 HASH = blake3(CONTENT).digest()
@@ -94,8 +95,7 @@ async def test_an_upload_waits_for_a_deletion_that_has_begun(w):
     await w.files.put_batch([(HASH, [CONTENT])], compress=False)
     async with w.blocks.store.locks.hold(HASH):
         put = asyncio.create_task(w.put(b"key", CONTENT))
-        while not (w.blocks.store.leases.held(HASH) or put.done()):  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await until_async(lambda: w.blocks.store.leases.held(HASH) or put.done(), pause=0)
         await w.files.delete(HASH)
     await put
     assert await w.get(b"key") == CONTENT

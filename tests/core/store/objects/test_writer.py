@@ -30,6 +30,7 @@ from garage_lite.core.store.objects.writer import DataWriter, StoreOptions
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import ENCRYPTION, KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
+from tests.waiting import until_async
 
 DATA = DataId(b"d" * 16)
 
@@ -199,9 +200,7 @@ async def test_batches_shrink_to_a_share_of_the_budget(
 async def test_a_batch_does_not_wait_for_a_stalled_client(w: World) -> None:
     async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
         await attempt.add(pattern(2 * BLOCK))
-        async with asyncio.timeout(30):
-            while w.budget.free < w.budget.total:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await until_async(lambda: w.budget.free >= w.budget.total, 30)
         assert w.files.counts.written == 2
     await w.nothing_left()
 

@@ -29,7 +29,6 @@ from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
-from tests.core.net.mesh.mesh_world import until
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, TurnedClock
 from tests.core.workers.table.sample_rows import (
@@ -41,6 +40,7 @@ from tests.core.workers.table.sample_rows import (
     object_row,
     to_the_end,
 )
+from tests.waiting import until_async
 
 KEPT = {Table.COUNTER, Table.NODE, Table.RESYNC, Table.RESYNC_DUE}
 
@@ -239,7 +239,7 @@ async def test_an_error_ends_no_worker(tmp_path: Path, monkeypatch: pytest.Monke
     runner.add(CascadeWorker(world.tables, BlockLeases(), world.clock))
     runner.start()
     cascades = bytes((Table.CASCADE,)), bytes((Table.CASCADE + 1,))
-    await until(lambda: not any(keys for keys, _ in world.store.scan(*cascades)))
+    await until_async(lambda: not any(keys for keys, _ in world.store.scan(*cascades)))
     await runner.stop()
     assert not failures
     await world.close()

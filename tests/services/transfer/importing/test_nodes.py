@@ -29,6 +29,7 @@ from tests.services.transfer.proxy import (
     s3_error,
     stall,
 )
+from tests.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
 KEY_ID, SECRET = "GK" + "1" * 24, "5ec2e7" * 10 + "abcd"
@@ -103,10 +104,13 @@ class Move:
         return await self.call("StartImport", {**self.access, "buckets": [self.name], **options})
 
     async def until(self, job, is_reached=lambda job: job["state"] != "running"):
-        while not is_reached(job := await self.call("GetImport", query=f"?id={job['id']}")):
-            assert job["state"] == "running", job
-            await asyncio.sleep(0.02)
-        return job
+        async def reached():
+            now = await self.call("GetImport", query=f"?id={job['id']}")
+            if is_reached(now):
+                return now
+            assert now["state"] == "running", now
+
+        return await until_async(reached, 900)
 
     async def run(self, **options):
         job = await self.until(await self.start(**options))

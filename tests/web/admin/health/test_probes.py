@@ -16,8 +16,9 @@ from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.system import SystemClock
 from garage_lite.web.admin.health.probes import display_name, safety
 from garage_lite.web.admin.operations import call
-from tests.core.net.mesh.mesh_world import full_mesh, nodes, until
+from tests.core.net.mesh.mesh_world import full_mesh, nodes
 from tests.core.net.unchecked_cluster import unchecked_cluster
+from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, Lone, lone, with_workers
 from tests.web.admin.handlers.objects import put
 
@@ -118,7 +119,7 @@ async def test_a_clock_that_differs_from_all_others_is_the_wrong_one(lone: Lone)
             facts = replace(lone.context.facts, node=node.id)
             cluster = unchecked_cluster(node.id, Endpoints(), node.running)
             context = replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
-            await until(lambda node=node: len(node.running.skews_us()) == 2)  # type: ignore[misc]
+            await until_async(lambda node=node: len(node.running.skews_us()) == 2)  # type: ignore[misc]
             found = (await call(context, "ListClusterTroubles", None))["troubles"]
             seen[node.id] = [each["detail"]["seconds"] for each in found]
         (seconds,) = seen[a.id]

@@ -27,8 +27,9 @@ from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
-from tests.core.net.mesh.mesh_world import nodes, until
+from tests.core.net.mesh.mesh_world import nodes
 from tests.stored_blocks import Stored, stored_blocks
+from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, lone
 from tests.web.admin.handlers.objects import put
 from tests.web.admin.handlers.peers import beside
@@ -110,9 +111,9 @@ async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tm
 
 async def until_loss_is_checked(workers):
     """A lost block is followed by a thorough check of the others."""
-    await until(lambda: workers.losses.tracker.record.open)
+    await until_async(lambda: workers.losses.tracker.record.open)
     await workers.losses.refresh()
-    await until(lambda: not workers.is_checking())
+    await until_async(lambda: not workers.is_checking())
 
 
 async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
@@ -134,9 +135,9 @@ async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, t
     await lone.context.blocks.queue_resync(BLOCK)
     workers = lone.context.workers
     workers.start()
-    await until(lambda: workers.resync.persistent_errors)
+    await until_async(lambda: workers.resync.persistent_errors)
     await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
-    await until(lambda: workers.resync.failed >= 2)
+    await until_async(lambda: workers.resync.failed >= 2)
     await until_loss_is_checked(workers)
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
@@ -264,7 +265,7 @@ async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     (event,) = (each for each in await lone.do("ListClusterEvents") if each["kind"] == shown)
     assert event["detail"]["objectCount"] == 70
     workers.start()
-    await until(lambda: not workers.is_checking())
+    await until_async(lambda: not workers.is_checking())
     status = "healthy" if kind is LossKind.REPAIRED else "degraded"
     assert await verdicts(lone.context) == ({shown}, status, "warn")
     (loss,) = (await lone.here("ListLosses"))["losses"]

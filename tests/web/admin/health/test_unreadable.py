@@ -10,7 +10,7 @@ from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.web.admin.health import probes
 from garage_lite.web.s3.protocol.responses import HttpResponse, attach_content
-from tests.core.net.mesh.mesh_world import until
+from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, lone
 from tests.web.admin.handlers.objects import put
 from tests.web.admin.health.layouts import lay_out
@@ -32,7 +32,7 @@ async def test_an_object_without_content_stays_a_problem(lone, size, table):
     await losses.tracker.record.record(Loss(LossKind.ROWS_LOST, 1, is_final=True))
     assert not (await lone.do("ListClusterTroubles"))["safety"]["readable"]
     context.workers.start()
-    await until(lambda: losses.tracker.unreadable[0])
+    await until_async(lambda: losses.tracker.unreadable[0])
     await losses.accept(set(LossKind))
     found = await lone.do("ListClusterTroubles")
     (trouble,) = (each for each in found["troubles"] if each["kind"] == "objects_unreadable")

@@ -6,7 +6,6 @@ import http.client
 import json
 import shutil
 import signal
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -19,6 +18,7 @@ import pytest
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
+from tests.waiting import until
 
 JOINED_SECONDS_MAX = 240
 
@@ -89,18 +89,15 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     )
     assert status == 400 and "its own network" in told["message"]
 
-    deadline = time.monotonic() + JOINED_SECONDS_MAX
-    while True:  # the appliance rate-limits attempts
+    def adopt():
+        """Return the reply, or None if the appliance's rate limit refused the attempt."""
         status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code.lower()})
-        if status != 503 or "Wait two seconds" not in told["message"]:
-            break
-        assert time.monotonic() < deadline
-        time.sleep(0.5)
+        return None if status == 503 and "Wait two seconds" in told["message"] else (status, told)
+
+    status, told = until(adopt, JOINED_SECONDS_MAX, pause=0.5)
     assert status == 200, told
     # wait until the appliance has applied the layout and gossiped it
-    while "cellar" not in zones(visitor):
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
+    until(lambda: "cellar" in zones(visitor), JOINED_SECONDS_MAX, pause=0.2)
     roles = visitor.ask("GET", "/v2/GetClusterLayout")[1]["roles"]
     assert [told["hostname"]] in [role["tags"] for role in roles]
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code})
@@ -135,13 +132,6 @@ def adopt(visitor, box, zone):
     return visitor.ask("POST", "/api/pairing/adopt", asked)
 
 
-def until(condition, box):
-    deadline = time.monotonic() + JOINED_SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline, box.log_tail()
-        time.sleep(0.05)
-
-
 @pytest.mark.tier("slow")
 @pytest.mark.timeout(600)
 def test_boxes_join_together_while_a_voter_answers_late(node, box, tmp_path):
@@ -153,17 +143,21 @@ def test_boxes_join_together_while_a_voter_answers_late(node, box, tmp_path):
             each.start()
             stop.callback(each.kill)
         assert adopt(visitor, box, "cellar")[0] == 200
-        until(lambda: "cellar" in zones(visitor), box)
+        until(lambda: "cellar" in zones(visitor), JOINED_SECONDS_MAX, log=box.log_tail)
 
         box.process.send_signal(signal.SIGSTOP)
         replies = [threads.submit(adopt, visitor, each, "attic") for each in late]
         for each, reply in zip(late, replies, strict=True):
-            until(lambda e=each, r=reply: r.done() or "tried again" in e.log.read_text(), each)
+            until(
+                lambda e=each, r=reply: r.done() or "tried again" in e.log.read_text(),
+                JOINED_SECONDS_MAX,
+                log=each.log_tail,
+            )
         box.process.send_signal(signal.SIGCONT)
 
         results = [reply.result() for reply in replies]
         assert [status for status, _ in results] == [200, 200], results
-        until(lambda: zones(visitor).count("attic") == 2, box)
+        until(lambda: zones(visitor).count("attic") == 2, JOINED_SECONDS_MAX, log=box.log_tail)
 
 
 def _made(directory: Path) -> Path:

@@ -1,6 +1,5 @@
 """Tests zip archives of selections, and that interrupted downloads release their memory."""
 
-import asyncio
 import io
 import zipfile
 from types import SimpleNamespace
@@ -12,6 +11,7 @@ from garage_lite.web.console.objects import archive
 from garage_lite.web.console.objects.archive import Selection, fits, zipped
 from garage_lite.web.console.objects.request import send_all
 from tests.core.store.world import World, pattern
+from tests.waiting import until_async
 
 HOSTILE = [
     "../x", "_/x", "/x", "x", "./x", "a//b", "a/b", "a", "a.txt", "a\\..\\b", "a/_/b", "C:/x",
@@ -35,11 +35,7 @@ async def download(w, folder, names):
 
 async def released(w):
     """Wait until the canceled reads have returned their memory."""
-    async with asyncio.timeout(30):
-        while True:
-            if not w.budget.reservation_count:
-                return
-            await asyncio.sleep(0.01)
+    await until_async(lambda: not w.budget.reservation_count, 30)
 
 
 async def test_every_hostile_name_is_extracted_to_a_file_of_its_own(w, tmp_path):
