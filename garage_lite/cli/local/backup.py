@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal, print_warning
@@ -36,7 +37,6 @@ from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
 LOG_SECONDS: Final = 10
 """Interval of the progress lines when stderr is not a terminal."""
-POLL_SECONDS: Final = 0.25
 _PHASES: Final = {
     "snapshot": "Taking and checking a snapshot",
     "metadata": "Copying metadata",
@@ -264,11 +264,13 @@ async def run_now(context: Context, api: Api) -> int:
     """Start a scheduled backup, wait for it, and print the status."""
     found = await api.call("StartBackup", named=False)
     with _showing_progress(Host()) as report:
-        while found["isRunning"]:
-            if found["progress"] is not None:
-                report(_progress_of(found["progress"]))
-            await asyncio.sleep(POLL_SECONDS)
-            found = await api.call("GetBackupStatus")
+        found = await follow(
+            found,
+            lambda now: now["isRunning"],
+            lambda _: api.call("GetBackupStatus"),
+            lambda now: now["progress"] and report(_progress_of(now["progress"])),
+            pause=0.25,
+        )
     return _print_status(found)
 
 

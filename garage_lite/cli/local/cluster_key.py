@@ -8,6 +8,7 @@ from typing import Any
 
 from garage_lite.cli.local.recovery import read_phrase
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -64,11 +65,7 @@ def _read_keys(context: Context, path: str) -> ClusterKeys:
             content = saved_files(generation.settings).get(CLUSTER_KEYS_NAME, b"")
             keys.add(decode_key_file(content, path).keys.secrets())
     else:
-        try:
-            with open(path, "rb") as file:
-                content = file.read(2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
-        except OSError as error:
-            raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
+        content = read_file(path, 2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
         text, _ = decode_or_guess(content)
         if is_kit(text):
             keys = ClusterKeys(unseal(text, read_phrase(context)).cluster_keys)

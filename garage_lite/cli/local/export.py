@@ -14,6 +14,7 @@ from typing import Final
 from garage_lite.cli import INTERRUPTED
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
@@ -213,11 +214,7 @@ def _lock_metadata(directory: str, stack: contextlib.AsyncExitStack) -> bool:
 
 def _customer_key(path: str) -> CustomerKey:
     """Read an SSE-C key from a file that holds its 32 bytes, raw or as base64 or hex."""
-    try:
-        with open(path, "rb") as file:
-            key = file.read(1024)
-    except OSError as error:
-        raise CommandFailed(f"cannot read {path}: {error.strerror}") from error
+    key = read_file(path, 1024, "cannot read")
     if len(key) != KEY_BYTES:
         key = key.strip()
     with contextlib.suppress(ValueError):  # The length check below reports it.

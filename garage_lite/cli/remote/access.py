@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import json
 import sys
-from pathlib import Path
 from typing import Any
 
 from garage_lite.cli.remote.bucket import print_public_access, public_routes_text
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.core.errors import MalformedPolicy
+from garage_lite.cli.shell.inputs import read_file
 from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX
 from garage_lite.core.model.access.parser import policy_text
 from garage_lite.core.model.access.settings import Ownership
@@ -43,13 +42,8 @@ def _printable(text: str) -> str:
 
 
 def _read(path: str) -> str:
-    try:
-        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
-            return policy_text(file.read(BUCKET_POLICY_BYTES_MAX + 1))
-    except OSError as error:
-        raise CommandFailed(f"Can't read the policy from {path}: {error.strerror}") from error
-    except MalformedPolicy as error:
-        raise CommandFailed(error.message) from error
+    content = read_file(path, BUCKET_POLICY_BYTES_MAX + 1, "Can't read the policy from", stdin=True)
+    return policy_text(content)
 
 
 async def public(context: Context, api: Api) -> None:

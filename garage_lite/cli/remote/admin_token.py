@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.cli.remote.key import expiry
+from garage_lite.cli.remote.key import changed_expiry, expiry
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.core.text.normalize import printable
@@ -53,11 +53,7 @@ async def rename(context: Context, api: Api) -> None:
 
 async def set_token(context: Context, api: Api) -> None:
     token = await _find(context, api)
-    body = expiry(context)
-    if context.values["never_expires"]:
-        if body:
-            raise CommandFailed("Please give either --expires-in or --never-expires")
-        body["neverExpires"] = True
+    body = changed_expiry(context)
     if context.values["scope"] is not None:
         body["scope"] = changed_scope(token["scope"], context.values["scope"])
     await _update(api, token, body)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import shlex
-import sys
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Any, Final
+from functools import partial
+from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.tables import Row, format_time, format_time_utc, print_table
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
@@ -18,8 +17,6 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
-
-_POLL_SECONDS_MAX: Final = 1.0
 
 Job = dict[str, Any]
 
@@ -38,9 +35,9 @@ async def restore(context: Context, api: Api) -> None:
     if not (job["restored"]["objects"] or job["deleted"]["objects"]):
         print("\nThere is nothing to change.")
     elif job["preview"]:
-        words = ["garage-lite", "bucket", "restore", values["bucket"], "--to", job["to"]]
+        words = ["bucket", "restore", values["bucket"], "--to", job["to"]]
         words += [f"--prefix={job['prefix']}"] if job["prefix"] else []
-        print(f"\nNothing was changed. To restore, run:\n  {printable(shlex.join(words))} --yes")
+        print(f"\nNothing was changed. To restore, run:\n  {_command(*words, '--yes')}")
     else:
         earlier = format_time(job["startedAt"])
         print(f"\nNo version was removed. To undo this, restore to a time just before {earlier}.")
@@ -79,12 +76,9 @@ async def _follow(api: Api, name: str, job: Job) -> Job:
             f"{format_count(changes, 'change')}, {job['failed']} failed"
         )
 
-    try:
-        job = await _wait(api, "ListBucketRestores", job, progress)
-    except asyncio.CancelledError:
-        command = printable(shlex.join(["garage-lite", "bucket", "restore-status", name]))
-        print(f"\nThe node continues. To stop it, run: {command} --cancel", file=sys.stderr)
-        raise
+    stop = _command("bucket", "restore-status", name, "--cancel")
+    interrupted = f"\nThe node continues. To stop it, run: {stop}"
+    job = await _wait(api, "ListBucketRestores", job, progress, interrupted=interrupted)
     _print_report(job)
     return job
 
@@ -108,17 +102,16 @@ async def purge_writes(context: Context, api: Api) -> None:
     for title, time in (("After:", job["after"]), ("Before:", job["before"])):
         rows += [(title, f"{format_time(time)} ({format_time_utc(time)})")] if time else []
     print_table(rows)
-    try:
-        job = await _wait(
-            api,
-            "ListBucketPurges",
-            job,
-            lambda job: f"{format_count(job['examined'], 'version')} examined",
-        )
-    except asyncio.CancelledError:
-        await api.call("CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]})
-        print("\nThe job was stopped. Run the command again to finish it.", file=sys.stderr)
-        raise
+    job = await _wait(
+        api,
+        "ListBucketPurges",
+        job,
+        lambda job: f"{format_count(job['examined'], 'version')} examined",
+        cancel=partial(
+            api.call, "CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]}
+        ),
+        interrupted="\nThe job was stopped. Run the command again to finish it.",
+    )
     _print_purge(job)
     _advise_after_purge(name, job, is_chosen=bool(key or values["all_keys"]))
     _check_outcome(job, "version", "removed")
@@ -143,19 +136,16 @@ def _print_purge(job: Job) -> None:
 
 
 def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
-    def command(*words: str) -> str:
-        return printable(shlex.join(["garage-lite", *words]))
-
     key, writers = job["accessKeyId"], {each["accessKeyId"]: each for each in job["writers"]}
     if key in writers and writers[key]["name"] is not None:
-        print(f"\nThe key can still write. Delete it:\n  {command('key', 'delete', '--yes', key)}")
+        print(f"\nThe key can still write. Delete it:\n  {_command('key', 'delete', '--yes', key)}")
     if key and None in writers:
         print(
             "\nSome writes have no recorded key, and stay. They come from the console, the node"
             " itself, an anonymous request or an older release. --all-keys includes them."
         )
     if job["failed"]:
-        restore = command("bucket", "restore", name, "--to", job["after"])
+        restore = _command("bucket", "restore", name, "--to", job["after"])
         print(f"\nTo make the earlier versions current beside those that stay, run:\n  {restore}")
     if job["state"] != "finished":
         return
@@ -166,7 +156,11 @@ def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
         before = job["before"] or (None if key else job["startedAt"])
         words += ["--before", before] if before else []
         words += ["--key", key or "KEY_ID"] if key or not is_chosen else ["--all-keys"]
-        print(f"\nNothing was changed. To remove for good, run:\n  {command(*words, '--yes')}")
+        print(f"\nNothing was changed. To remove for good, run:\n  {_command(*words, '--yes')}")
+
+
+def _command(*words: str) -> str:
+    return printable(shlex.join(["garage-lite", *words]))
 
 
 def _time(option: str, text: str) -> str:
@@ -177,21 +171,15 @@ def _time(option: str, text: str) -> str:
         raise CommandFailed(f"{option}: {error}") from error
 
 
-async def _wait(api: Api, listing: str, job: Job, progress: Callable[[Job], str]) -> Job:
+async def _wait(
+    api: Api, listing: str, job: Job, progress: Callable[[Job], str], **on_ctrl_c: Any
+) -> Job:
     """Show a job's warnings, and its progress until it ends. Return its final state."""
     first = job["warnings"]
     for warning in first:
         print_warning(warning["message"])
-    sys.stdout.flush()
-    line, pause = ProgressLine(), 0.02
-    try:
-        while job["state"] == "running":
-            line.show(progress(job))
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, _POLL_SECONDS_MAX)
-            job = await _refresh(api, listing, job)
-    finally:
-        line.clear()
+    refresh = partial(_refresh, api, listing)
+    job = await follow(job, lambda job: job["state"] == "running", refresh, progress, **on_ctrl_c)
     for warning in job["warnings"][len(first) :]:
         print_warning(warning["message"])
     return job

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
-import sys
-from pathlib import Path
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.tables import Row, or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import decode_or_guess, printable, trim, unquote
 
 _FILE_BYTES_MAX: Final = 60_000
-_POLL_SECONDS: Final = 0.5
 _SWITCH: Final = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
 
 
@@ -51,11 +49,7 @@ def _switch(option: str, text: str | None) -> bool | None:
 
 
 def _read(path: str) -> str:
-    try:
-        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
-            content = file.read(_FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
+    content = read_file(path, _FILE_BYTES_MAX + 1, stdin=True)
     if len(content) > _FILE_BYTES_MAX:
         raise CommandFailed(f"{path} is larger than {_FILE_BYTES_MAX} bytes.")
     return decode_or_guess(content)[0]
@@ -81,14 +75,17 @@ async def renew(context: Context, api: Api) -> int:
 
 async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
     """Wait until each certificate has been tried once, unless --no-wait, and print the status."""
-    waiting = {each["name"] for each in found["certificates"] if each["isBusy"]}
-    if waiting and not context.values["no_wait"]:
+    waiting = {each["name"] for each in found["certificates"]}
+
+    def is_running(found: dict[str, Any]) -> bool:
+        waiting.intersection_update(
+            each["name"] for each in found["certificates"] if each["isBusy"]
+        )
+        return bool(waiting)
+
+    if is_running(found) and not context.values["no_wait"]:
         print("Waiting for the certificate authority. The node continues if you press Ctrl-C.")
-        sys.stdout.flush()
-        while waiting:
-            await asyncio.sleep(_POLL_SECONDS)
-            found = await api.call("GetHttpsStatus")
-            waiting &= {each["name"] for each in found["certificates"] if each["isBusy"]}
+        found = await follow(found, is_running, lambda _: api.call("GetHttpsStatus"), pause=0.5)
     return _print_status(found)
 
 

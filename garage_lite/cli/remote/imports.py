@@ -6,23 +6,17 @@ import asyncio
 import getpass
 import sys
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import read_certificate
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
-from garage_lite.cli.shell.terminal import is_terminal
-from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 
-_POLL_SECONDS_MAX: Final = 0.5
-_LOG_SECONDS: Final = 5.0
-"""The interval of progress lines if stderr is no terminal."""
-_CERTIFICATE_BYTES_MAX: Final = 64 * 1024
 _FOLLOW: Final = "garage-lite import-status"
 
 Job = dict[str, Any]
@@ -33,7 +27,7 @@ def start(context: Context) -> None:
     values = context.values
     request = {
         "url": values["url"],
-        "caCertificate": _certificate(values["ca_cert"]),
+        "caCertificate": read_certificate(values["ca_cert"], "--ca-cert: ", "cannot read"),
         "accessKeyId": _credential(context, "SOURCE_ACCESS_KEY_ID", "access key ID", shown=True),
         "secretAccessKey": _credential(context, "SOURCE_SECRET_ACCESS_KEY", "secret access key"),
         "region": values["region"],
@@ -101,19 +95,6 @@ def _credential(context: Context, variable: str, what: str, *, shown: bool = Fal
         raise CommandFailed(f"No {what} was given.") from None
 
 
-def _certificate(path: str | None) -> str | None:
-    if path is None:
-        return None
-    try:
-        with Path(path).open("rb") as file:
-            content = file.read(_CERTIFICATE_BYTES_MAX + 1)
-    except OSError as error:
-        raise CommandFailed(f"--ca-cert: cannot read {path}: {error.strerror}") from error
-    if len(content) > _CERTIFICATE_BYTES_MAX or b"-----BEGIN CERTIFICATE" not in content:
-        raise CommandFailed(f"--ca-cert: {path} is not a PEM certificate of at most 64 KiB.")
-    return content.decode("ascii", "ignore")
-
-
 def _print_header(job: Job) -> None:
     print("==== IMPORT ====")
     print_table(
@@ -124,37 +105,29 @@ def _print_header(job: Job) -> None:
             ("Started:", format_time(job["startedAt"])),
         ]
     )
-    sys.stdout.flush()
 
 
 async def _follow(api: Api, job: Job) -> Job:
     """Show an import's progress until it ends. Print its report and return its final state."""
-    line, pause, unlogged = ProgressLine(), 0.02, 0.0
-    try:
-        while job["state"] == "running":
-            text = _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else "")
-            line.show(printable(text))
-            if unlogged >= _LOG_SECONDS and not is_terminal(sys.stderr):
-                print(printable(text), file=sys.stderr, flush=True)
-                unlogged = 0
-            await asyncio.sleep(pause)
-            unlogged += pause
-            pause = min(1.03 * pause, _POLL_SECONDS_MAX)
-            job = next((one for one in await api.call("ListImports") if one["id"] == job["id"]), {})
-            if not job:
-                raise CommandFailed("The node no longer knows this import.")
-        job = await api.call("GetImport", {"id": job["id"]})
-    except asyncio.CancelledError:
-        line.clear()
-        print(f"\nThe node continues. To stop it, run: {_FOLLOW} --cancel", file=sys.stderr)
-        raise
-    except (GarageLiteError, CommandFailed) as error:
-        raise CommandFailed(
-            f"The import cannot be followed: {str(error).rstrip('.')}. A node that restarts resumes"
-            f" it. To see its state, run: {_FOLLOW}"
-        ) from error
-    finally:
-        line.clear()
+
+    async def refresh(job: Job) -> Job:
+        for found in await api.call("ListImports"):
+            if found["id"] == job["id"]:
+                # The list omits the report.
+                is_over = found["state"] != "running"
+                return dict(await api.call("GetImport", {"id": job["id"]}) if is_over else found)
+        raise CommandFailed("The node no longer knows this import.")
+
+    job = await follow(
+        job,
+        lambda job: job["state"] == "running",
+        refresh,
+        lambda job: _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else ""),
+        logged=True,
+        interrupted=f"\nThe node continues. To stop it, run: {_FOLLOW} --cancel",
+        unreachable="The import cannot be followed: {}. A node that restarts resumes it."
+        f" To see its state, run: {_FOLLOW}",
+    )
     _print_report(job)
     return job
 

@@ -56,12 +56,7 @@ async def rename(context: Context, api: Api) -> None:
 
 
 async def set_expiry(context: Context, api: Api) -> None:
-    body = expiry(context)
-    if context.values["never_expires"]:
-        if body:
-            raise CommandFailed("Please give either --expires-in or --never-expires")
-        body = {"neverExpires": True}
-    await _update(context, api, body)
+    await _update(context, api, changed_expiry(context))
 
 
 async def allow(context: Context, api: Api) -> None:
@@ -138,6 +133,14 @@ async def find_key(api: Api, pattern: str) -> dict[str, Any]:
 async def _update(context: Context, api: Api, body: dict[str, Any]) -> None:
     key = await find_key(api, context.values["key"])
     _print_key(await api.call("UpdateKey", {"id": key["accessKeyId"], "body": body}))
+
+
+def changed_expiry(context: Context) -> dict[str, Any]:
+    """Return the request field for --expires-in or --never-expires, if one was given."""
+    body = expiry(context)
+    if body and context.values["never_expires"]:
+        raise CommandFailed("Please give either --expires-in or --never-expires")
+    return {"neverExpires": True} if context.values["never_expires"] else body
 
 
 def expiry(context: Context) -> dict[str, Any]:

@@ -5,15 +5,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.progress import showing_elapsed
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
 from garage_lite.core.text.documents import json_problem, repair_json
 from garage_lite.core.text.normalize import decode_text, printable
@@ -28,6 +28,8 @@ _WAKING_POLLS: Final = 2
 
 WorkersByNode = dict[str, dict[int, dict[str, Any]]]
 """The status of each worker, by node and worker id."""
+RepairByNode = dict[str, dict[str, Any] | None]
+"""The status of the repair's worker on each node, if the node has one."""
 
 
 async def fetch_workers(api: Api, all_nodes: bool, node: str | None) -> WorkersByNode:
@@ -38,7 +40,7 @@ async def fetch_workers(api: Api, all_nodes: bool, node: str | None) -> WorkersB
     }
 
 
-async def follow(
+async def _follow_repair(
     api: Api,
     what: str,
     before: WorkersByNode,
@@ -50,35 +52,30 @@ async def follow(
 
     Raises CommandFailed if the repair had errors or its worker disappeared.
     """
-    line = ProgressLine()
     polls = 0
-    try:
-        while True:
-            seen = await fetch_workers(api, all_nodes, node)
-            polls += 1
-            found = {
-                name: _repair_worker(what, seen.get(name, {}), before.get(name, {}))
-                for name in launched
-            }
-            running = [
-                (name, worker)
-                for name, worker in found.items()
-                if worker is not None and worker["state"] not in ("idle", "done")
-            ]
-            if not running and (what not in _PERMANENT_WORKERS or polls > _WAKING_POLLS):
-                break
-            line.show(_progress_text(running))
-            await asyncio.sleep(POLL_SECONDS)
-    except asyncio.CancelledError:
-        line.clear()
-        print(
-            "The repair continues in the background; see `garage-lite worker list`.",
-            file=sys.stderr,
-        )
-        raise
-    finally:
-        line.clear()
-    _print_results(found, {name: before.get(name, {}) for name in launched})
+
+    async def refresh(_: object = None) -> RepairByNode:
+        nonlocal polls
+        seen = await fetch_workers(api, all_nodes, node)
+        polls += 1
+        return {
+            name: _repair_worker(what, seen.get(name, {}), before.get(name, {}))
+            for name in launched
+        }
+
+    def is_running(found: RepairByNode) -> bool:
+        return bool(_running(found)) or (what in _PERMANENT_WORKERS and polls <= _WAKING_POLLS)
+
+    interrupted = "The repair continues in the background; see `garage-lite worker list`."
+    found = await follow(
+        refresh(),
+        is_running,
+        refresh,
+        _progress_text,
+        pause=POLL_SECONDS,
+        interrupted=interrupted,
+    )
+    _print_results(found, before)
 
 
 def _repair_worker(
@@ -93,13 +90,17 @@ def _repair_worker(
     return None
 
 
-def _progress_text(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
+def _running(found: RepairByNode) -> list[tuple[str, dict[str, Any]]]:
+    return [(n, w) for n, w in found.items() if w and w["state"] not in ("idle", "done")]
+
+
+def _progress_text(found: RepairByNode) -> str:
     """Format the progress line: `Block scrub worker on 915ea2a3: 12.50%, 40 to do; on b90a0fe8:
     ...`.
 
     Node ids are cut to half their usual short form, so that more nodes fit.
     """
-    nodes = []
+    nodes, running = [], _running(found)
     for node, worker in running:
         parts = [worker["progress"]] if worker["progress"] is not None else []
         if worker["queueLength"] is not None:
@@ -110,9 +111,7 @@ def _progress_text(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
     return f"{running[0][1]['name']} {'; '.join(nodes)}" if running else ""
 
 
-def _print_results(
-    found: Mapping[str, dict[str, Any] | None], before: Mapping[str, Mapping[int, dict[str, Any]]]
-) -> None:
+def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
     rows: list[Row] = []
     failed = 0
     for node, worker in found.items():
@@ -122,7 +121,7 @@ def _print_results(
                 (short_id(node), "Error: the node no longer knows this repair. Was it restarted?")
             )
             continue
-        errors = worker["errors"] - before[node].get(worker["id"], {"errors": 0})["errors"]
+        errors = worker["errors"] - before.get(node, {}).get(worker["id"], {"errors": 0})["errors"]
         failed += bool(errors)
         outcome = (
             f"Repair finished with {format_count(errors, 'error')}" if errors else "Repair finished"
@@ -282,41 +281,37 @@ async def repair(context: Context, api: Api) -> None:
     rows += [(short_id(node), "Repair launched") for node in responses["success"]]
     print_table(rows)
     if values["follow"] and step in (None, "start", "resume"):
-        sys.stdout.flush()
-        await follow(api, what, before, *where, list(responses["success"]))
+        await _follow_repair(api, what, before, *where, list(responses["success"]))
     _check_all(responses)
 
 
 async def snapshot(context: Context, api: Api) -> None:
-    async with showing_elapsed("Taking a snapshot"):
-        responses = await api.on_nodes(
-            "CreateMetadataSnapshot",
-            context.values["all"],
-            node=context.values["node"],
-            seconds=SNAPSHOT_SECONDS,
-        )
-    rows: list[Row] = [("Node", "Result")]
-    rows += [(short_id(node), "Snapshot created") for node in responses["success"]]
-    rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
-    print_table(rows)
-    _check_all(responses)
+    call = "CreateMetadataSnapshot", SNAPSHOT_SECONDS
+    await _run_on_nodes(context, api, *call, "Taking a snapshot", lambda _: "Snapshot created")
 
 
 async def compact(context: Context, api: Api) -> None:
-    async with showing_elapsed("Compacting the metadata"):
-        responses = await api.on_nodes(
-            "CompactMetadata",
-            context.values["all"],
-            node=context.values["node"],
-            seconds=COMPACT_SECONDS,
-        )
+    call = "CompactMetadata", COMPACT_SECONDS
+    await _run_on_nodes(context, api, *call, "Compacting the metadata", _compacted)
+
+
+def _compacted(sizes: dict[str, int]) -> str:
+    before, after = format_size(sizes["bytesBefore"]), format_size(sizes["bytesAfter"])
+    result = f"{before} before, {after} after ({format_size(sizes['walBytes'])} of it is WAL)"
+    if sizes["snapshotBytes"]:
+        result += f"; snapshots keep another {format_size(sizes['snapshotBytes'])}"
+    return result
+
+
+async def _run_on_nodes(
+    context: Context, api: Api, name: str, seconds: float, title: str, result: Callable[[Any], str]
+) -> None:
+    """Call a slow operation on the selected nodes, and print the result of each."""
+    values = context.values
+    async with showing_elapsed(title):
+        responses = await api.on_nodes(name, values["all"], node=values["node"], seconds=seconds)
     rows: list[Row] = [("Node", "Result")]
-    for node, sizes in responses["success"].items():
-        before, after = format_size(sizes["bytesBefore"]), format_size(sizes["bytesAfter"])
-        result = f"{before} before, {after} after ({format_size(sizes['walBytes'])} of it is WAL)"
-        if sizes["snapshotBytes"]:
-            result += f"; snapshots keep another {format_size(sizes['snapshotBytes'])}"
-        rows.append((short_id(node), result))
+    rows += [(short_id(node), result(each)) for node, each in responses["success"].items()]
     rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
     print_table(rows)
     _check_all(responses)

@@ -6,11 +6,11 @@ import asyncio
 import getpass
 import sys
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import read_certificate
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
 from garage_lite.cli.shell.terminal import print_error, print_warning
@@ -18,8 +18,6 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size, parse_duration_ms
 
-POLL_SECONDS: Final = 0.25
-_CA_BYTES_MAX: Final = 64 * 1024
 _VARIABLES: Final = ("MIRROR_ACCESS_KEY_ID", "MIRROR_SECRET_ACCESS_KEY")
 _WORDS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d", "0": "0s"}
 
@@ -72,7 +70,7 @@ def _options(context: Context) -> dict[str, Any]:
         "intervalSeconds": _seconds(values["every"]),
         "alertAfterSeconds": _seconds(values["alert_after"]),
         "delete": values["delete"] or None,
-        "caCertificate": _read_certificate(values["ca_cert"]),
+        "caCertificate": read_certificate(values["ca_cert"]),
         **{name: values[name] for name in ("bandwidth", "region", "addressing")},
     }
     return {name: value for name, value in options.items() if value is not None}
@@ -83,19 +81,6 @@ def _seconds(text: str | None) -> int | None:
         return None if text is None else parse_duration_ms(_WORDS.get(text, text)) // 1000
     except ValueError as error:
         raise CommandFailed(str(error)) from error
-
-
-def _read_certificate(path: str | None) -> str | None:
-    if path is None:
-        return None
-    try:
-        with Path(path).open("rb") as file:
-            content = file.read(_CA_BYTES_MAX + 1)
-    except OSError as error:
-        raise CommandFailed(f"Can't read {path}: {error.strerror}") from error
-    if len(content) > _CA_BYTES_MAX or b"BEGIN CERTIFICATE" not in content:
-        raise CommandFailed(f"{path} is not a PEM certificate of at most 64 KiB.")
-    return content.decode("ascii", "ignore")
 
 
 def _credentials(context: Context) -> dict[str, str]:
@@ -116,16 +101,19 @@ async def run(context: Context, api: Api) -> int:
     name = context.values["name"]
     mirror = await api.call("StartMirror", {"name": name}, named=False)
     earlier = [each["startedAt"] for each in (mirror["progress"], mirror["lastRun"]) if each]
-    line = ProgressLine()
-    try:
-        while mirror["lastRun"] is None or mirror["lastRun"]["startedAt"] in earlier:
-            if mirror["paused"]:
-                raise CommandFailed("The mirror was paused.")
-            line.show(printable(_progress(mirror["progress"])))
-            await asyncio.sleep(POLL_SECONDS)
-            mirror = _named(await api.call("ListMirrors", named=False), name)
-    finally:
-        line.clear()
+
+    def is_running(mirror: Status) -> bool:
+        is_due = mirror["lastRun"] is None or mirror["lastRun"]["startedAt"] in earlier
+        if is_due and mirror["paused"]:
+            raise CommandFailed("The mirror was paused.")
+        return is_due
+
+    async def refresh(_: Status) -> Status:
+        return _named(await api.call("ListMirrors", named=False), name)
+
+    mirror = await follow(
+        mirror, is_running, refresh, lambda now: _progress(now["progress"]), pause=0.25
+    )
     _print_run(mirror["lastRun"])
     return 1 if mirror["lastRun"]["error"] else 0
 

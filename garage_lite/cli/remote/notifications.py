@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import decode_or_guess, printable, trim
@@ -39,11 +38,8 @@ async def set_target(context: Context, api: Api) -> None:
 
 
 def _read_token(path: str) -> str:
-    try:
-        with sys.stdin.buffer if path == "-" else Path(path).open("rb") as file:
-            token = trim(decode_or_guess(file.read(_TOKEN_FILE_BYTES_MAX))[0])
-    except OSError as error:
-        raise CommandFailed(f"Can't read the token from {path}: {error.strerror}") from error
+    content = read_file(path, _TOKEN_FILE_BYTES_MAX, "Can't read the token from", stdin=True)
+    token = trim(decode_or_guess(content)[0])
     if not token:
         raise CommandFailed("The token file is empty.")
     return token

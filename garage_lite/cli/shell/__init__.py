@@ -11,4 +11,6 @@ commands.
     tables      formatting of tables, dates and sizes
     times       parses times as people type them
     progress    a progress line for long-running commands
+    follow      follows a job on the node until it ends
+    inputs      reads the files that a command line names
 """

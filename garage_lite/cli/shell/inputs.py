@@ -1,0 +1,32 @@
+"""Reads the files that a command line names."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from garage_lite.cli.shell.context import CommandFailed
+
+_CERTIFICATE_BYTES_MAX: Final = 64 * 1024
+
+
+def read_file(path: str, size: int, failure: str = "Can't read", *, stdin: bool = False) -> bytes:
+    """Return at most `size` bytes of a file. If `stdin`, the path `-` means standard input.
+
+    Raises CommandFailed with `failure`, the path and the cause.
+    """
+    try:
+        with sys.stdin.buffer if stdin and path == "-" else open(path, "rb") as file:
+            return file.read(size)
+    except OSError as error:
+        raise CommandFailed(f"{failure} {path}: {error.strerror}") from error
+
+
+def read_certificate(path: str | None, prefix: str = "", failure: str = "Can't read") -> str | None:
+    """Return the PEM text of --ca-cert, if it is given. Error messages begin with `prefix`."""
+    if path is None:
+        return None
+    content = read_file(path, _CERTIFICATE_BYTES_MAX + 1, prefix + failure)
+    if len(content) > _CERTIFICATE_BYTES_MAX or b"BEGIN CERTIFICATE" not in content:
+        raise CommandFailed(f"{prefix}{path} is not a PEM certificate of at most 64 KiB.")
+    return content.decode("ascii", "ignore")
