@@ -1,5 +1,6 @@
 // Setup wizard: creates a recovery kit, downloads its file and shows its passphrase once.
 import { change, errorText } from "./api.js";
+import { saveFile } from "./parts/save-file.js";
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
@@ -12,14 +13,6 @@ function showNotice(text, tone) {
   notice.append(Object.assign(document.createElement("p"), { textContent: text }));
   container.replaceChildren(form, notice);
   return notice;
-}
-
-function save(name, text) {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([text], { type: "text/plain" }));
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
 const element = (name, properties) => Object.assign(document.createElement(name), properties);
@@ -35,7 +28,7 @@ form.addEventListener("submit", async (event) => {
   try {
     const made = await change("CreateRecoveryKit", undefined, undefined, password.value);
     password.value = "";
-    save(made.fileName, made.kit);
+    saveFile(made.fileName, made.kit);
     const words = document.createElement("pre");
     words.textContent = made.phrase;
     if (made.clusterKeyIds.length) await change("MarkClusterKeysSaved", { ids: made.clusterKeyIds });

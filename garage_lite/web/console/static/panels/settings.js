@@ -4,7 +4,7 @@ import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
-import { toast, withToast } from "../parts/toasts.js";
+import { reloadAfter, toast } from "../parts/toasts.js";
 import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
@@ -61,10 +61,7 @@ function Password() {
 
 function Sessions() {
   const result = useQuery(() => request("/api/sessions"), []);
-  const end = (id) => withToast(async () => {
-    await request(`/api/sessions/${id}`, { method: "DELETE" });
-    await result.reload();
-  }, t("sessions.ended"));
+  const end = (id) => reloadAfter(request(`/api/sessions/${id}`, { method: "DELETE" }), result.reload, t("sessions.ended"));
   return html`<section class="card stack"><div><h2>${t("sessions.title")}</h2><p class="hint">${t("sessions.hint")}</p></div>
     <${QueryResult} result=${result}>${(sessions) => html`<ul class="names">${sessions.map((session) => html`<li key=${session.id}>
       <span><strong>${browserOf(session.browser)}</strong> ${session.current && html`<${Tag} kind="good">${t("sessions.this")}<//>`}<br />

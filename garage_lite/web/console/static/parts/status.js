@@ -24,7 +24,8 @@ export function QueryResult({ result, children }) {
   return html`<div class="stack wide">${failed}${data === undefined ? !error && html`<${Spinner} />` : children(data)}</div>`;
 }
 
+/** Without a `value`, the bar shows only that work is going on. */
 export const ProgressBar = ({ value, label, kind = "" }) => html`
-  <progress class="bar ${kind}" max="1" value=${Math.min(1, value)} aria-label=${label}></progress>`;
+  <progress class="bar ${kind}" max="1" ...${value !== undefined && { value: Math.min(1, value) }} aria-label=${label}></progress>`;
 
 export const Tag = ({ kind = "", children }) => html`<span class="tag ${kind}">${children}</span>`;

@@ -28,6 +28,9 @@ export async function withToast(action, done) {
   }
 }
 
+/** Wait for a request that changes something, then call `reload`. Otherwise like `withToast`. */
+export const reloadAfter = (request, reload, done) => withToast(() => request.then(() => reload()), done);
+
 export function Toasts() {
   const [shown, setShown] = useState([]);
   const drop = (id) => setShown((now) => now.filter((one) => one.id !== id));

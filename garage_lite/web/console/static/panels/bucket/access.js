@@ -4,7 +4,7 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, newKeyFor } from "../../parts/key.js";
 import { QueryResult } from "../../parts/status.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
@@ -47,10 +47,7 @@ function Matrix({ all, bucket, reload }) {
     const box = `${accessKeyId} ${right}`;
     setWanted((now) => ({ ...now, [box]: on }));
     last.current = last.current.then(async () => {
-      await withToast(async () => {
-        await change(on ? "AllowBucketKey" : "DenyBucketKey", { bucketId: bucket.id, accessKeyId, permissions: { [right]: true } });
-        await reload();
-      });
+      await reloadAfter(change(on ? "AllowBucketKey" : "DenyBucketKey", { bucketId: bucket.id, accessKeyId, permissions: { [right]: true } }), reload);
       setWanted(({ [box]: _, ...others }) => others);
     });
   };

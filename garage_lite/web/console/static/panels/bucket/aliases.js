@@ -1,16 +1,13 @@
 // A bucket's aliases. For a website, the global aliases are its domains.
 import { change } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { bucketName } from "../../typed.js";
 import { html } from "../../view.js";
 
 export function Aliases({ bucket, reload }) {
-  const set = (operation, globalAlias) => withToast(async () => {
-    await change(operation, { bucketId: bucket.id, globalAlias });
-    await reload();
-  }, t("saved"));
+  const set = (operation, globalAlias) => reloadAfter(change(operation, { bucketId: bucket.id, globalAlias }), reload, t("saved"));
   const add = async (event) => {
     event.preventDefault();
     const form = event.target;

@@ -1,7 +1,7 @@
 // A bucket's CORS rules, as presets: no origins, all origins, or a list of origins.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -26,10 +26,7 @@ export function Cors({ bucket, reload }) {
     event.preventDefault();
     const origins = (new FormData(event.target).get("origins") ?? "").split(/[\s,]+/).filter(Boolean);
     const corsRules = { off: [], read: [rule(["*"], ["GET", "HEAD"])], mine: [rule(origins, METHODS)] }[preset];
-    return withToast(async () => {
-      await change("UpdateBucket", { corsRules }, { id: bucket.id });
-      await reload();
-    }, t("saved"));
+    return reloadAfter(change("UpdateBucket", { corsRules }, { id: bucket.id }), reload, t("saved"));
   };
   return html`
     <section class="card"><form class="stack" onSubmit=${submit}>

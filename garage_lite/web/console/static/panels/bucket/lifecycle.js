@@ -3,7 +3,7 @@
 import { change, read } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, currentLanguage, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -46,10 +46,7 @@ async function editRules(id, edit) {
 export function Lifecycle({ bucket, reload }) {
   const [adding, setAdding] = useState(false);
   const rules = bucket.lifecycleRules ?? [];
-  const drop = ({ ID }) => withToast(async () => {
-    await editRules(bucket.id, (now) => now.filter((rule) => rule.ID !== ID));
-    await reload();
-  }, t("saved"));
+  const drop = ({ ID }) => reloadAfter(editRules(bucket.id, (now) => now.filter((rule) => rule.ID !== ID)), reload, t("saved"));
   const hidesOnly = bucket.versioning === "Enabled" && rules.some(({ Expiration }) => Expiration?.Days || Expiration?.Date);
   return html`
     <section class="card stack"><div><h2>${t("lifecycle.title")}</h2><p class="hint">${t("lifecycle.hint")}</p></div>

@@ -3,7 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -25,10 +25,7 @@ export function Notifications({ bucket }) {
     await change("AddNotificationRule", { bucketId, events, target: fields.destination, prefix: fields.prefix, suffix: fields.suffix });
     await result.reload();
   };
-  const remove = (id) => withToast(async () => {
-    await change("RemoveNotificationRule", { bucketId, id });
-    await result.reload();
-  }, t("saved"));
+  const remove = (id) => reloadAfter(change("RemoveNotificationRule", { bucketId, id }), result.reload, t("saved"));
   return html`<section class="card stack"><div><h2>${t("notify.title")}</h2><p class="hint">${t("notify.hint")}</p></div>
     <${QueryResult} result=${result}>${([rules, targets]) => html`
       ${rules.length > 0 && html`<ul class="names">${rules.map((rule) => html`<li key=${rule.id}>

@@ -1,11 +1,9 @@
 // Removes what a stolen key wrote after a given time: a preview, the password, then the progress.
 import { change } from "../../api.js";
-import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog, Password } from "../../parts/dialog.js";
-import { ErrorNotice } from "../../parts/status.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { JobWarnings, Keys, counts, failureLines, useJob, withZone } from "./restore.js";
+import { Report, Tally, useBucketJob, withZone, zoneHint } from "./bucket-job.js";
 
 export function Purge({ bucket, reload }) {
   return bucket.versioning === "Enabled" && html`
@@ -15,7 +13,7 @@ export function Purge({ bucket, reload }) {
 }
 
 function PurgeForm({ bucketId, reload }) {
-  const { job, running, error, isLost, attempt, setStarted, edited } = useJob("ListBucketPurges", bucketId, reload);
+  const { job, running, problems, cancel, attempt, setStarted, edited } = useBucketJob("ListBucketPurges", "CancelBucketPurge", bucketId, reload);
   const [confirming, setConfirming] = useState(false);
   const preview = (after, accessKeyId) =>
     attempt(async () => setStarted(await change("PreviewBucketPurge", { bucketId, after: new Date(after).toISOString(), accessKeyId })));
@@ -30,18 +28,17 @@ function PurgeForm({ bucketId, reload }) {
   };
   const previewed = job?.preview && job.state === "finished";
   const total = job && job.versions.objects + job.deleteMarkers.objects + job.uploads.objects;
-  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   return html`
     <form class="stack" onSubmit=${submit} onInput=${edited}>
-      <${Field} label=${t("purge.after")} hint=${t("rewind.zone", { zone })} name="purge-after" type="datetime-local" step="1" required />
+      <${Field} label=${t("purge.after")} hint=${zoneHint()} name="purge-after" type="datetime-local" step="1" required />
       <div class="actions"><button class="button" disabled=${running}>${t("purge.preview")}</button></div>
     </form>
-    <${ErrorNotice} error=${error} />
-    ${isLost && html`<p class="notice warn">${t("rewind.lost")}</p>`}
+    ${problems}
     ${previewed && job.writers.length > 0 && html`<${Writers} job=${job} choose=${(key) => preview(job.after, key || null)} />`}
-    ${job && html`<${Report} job=${job} />`}
-    ${running && html`<div class="actions"><${AsyncButton} class="button"
-      run=${() => attempt(() => change("CancelBucketPurge", { bucketId, id: job.id }))}>${t("rewind.stop")}<//></div>`}
+    ${job && html`<${Report} job=${job} title=${scopeText(job)} texts="purge" cancel=${cancel}>
+      <${Tally} text="purge.versions" tally=${job.versions} />
+      <${Tally} text="purge.markers" tally=${job.deleteMarkers} />
+      <${Tally} text="purge.uploads" tally=${job.uploads} /><//>`}
     ${previewed && (total ? html`<div class="actions"><button class="button primary danger"
       onClick=${() => setConfirming(true)}>${t("purge.start")}</button></div>` : html`<p>${t("purge.nothing")}</p>`)}
     ${confirming && html`<${FormDialog} title=${t("purge.title")} close=${() => setConfirming(false)} submit=${purge} action=${t("purge.confirm")} danger>
@@ -64,24 +61,4 @@ function Writers({ job, choose }) {
       </select>`}<//>
     ${chosen && chosen.name !== null && html`<p class="notice warn">${t("purge.still_valid")}</p>`}
     ${chosen && job.writers.some((one) => !one.accessKeyId) && html`<p class="notice">${t("purge.unrecorded")}</p>`}`;
-}
-
-function Report({ job }) {
-  const { failed, preview } = job;
-  const states = {
-    running: t("purge.running", { n: job.examined }),
-    finished: preview ? t("rewind.previewed") : failed ? t("purge.incomplete") : t("purge.finished"),
-    canceled: t("rewind.canceled"),
-    failed: t("rewind.failed", { why: job.error }),
-  };
-  const tally = (title, found) => html`<${Keys} title=${title} names=${found.examples} total=${found.objects} />`;
-  return html`
-    <h3>${scopeText(job)}</h3>
-    <${JobWarnings} job=${job} texts=${{ lifecycle: t("purge.warn_lifecycle"), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock") }} />
-    <p role="status">${states[job.state]}</p>
-    ${job.state === "running" && html`<progress class="bar" aria-label=${t("purge.title")}></progress>`}
-    ${tally(t("purge.versions", counts(job.versions)), job.versions)}
-    ${tally(t("purge.markers", counts(job.deleteMarkers)), job.deleteMarkers)}
-    ${tally(t("purge.uploads", counts(job.uploads)), job.uploads)}
-    ${failed > 0 && html`<${Keys} title=${t("purge.failures", { n: failed })} names=${failureLines(job)} total=${failed} />`}`;
 }

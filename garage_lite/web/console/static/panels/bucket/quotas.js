@@ -2,7 +2,7 @@
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
 
@@ -12,10 +12,7 @@ export function Quotas({ bucket, reload }) {
     event.preventDefault();
     const { size, objects } = Object.fromEntries(new FormData(event.target));
     const quotas = { maxSize: size ? fromGigabytes(size, maxSize) : null, maxObjects: objects ? Number(objects) : null };
-    return withToast(async () => {
-      await change("UpdateBucket", { quotas }, { id: bucket.id });
-      await reload();
-    }, t("saved"));
+    return reloadAfter(change("UpdateBucket", { quotas }, { id: bucket.id }), reload, t("saved"));
   };
   return html`
     <section class="card"><form class="stack" onSubmit=${submit}>

@@ -3,7 +3,7 @@ import { change, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -19,10 +19,7 @@ export function Tab({ bucket, reload }) {
     const websiteAccess = on
       ? { enabled: true, indexDocument: fields.index || "index.html", errorDocument: fields.error || null }
       : { enabled: false };
-    await withToast(async () => {
-      await change("UpdateBucket", { websiteAccess }, { id: bucket.id });
-      await reload();
-    }, t("saved"));
+    await reloadAfter(change("UpdateBucket", { websiteAccess }, { id: bucket.id }), reload, t("saved"));
   };
   return html`
     <form class="card stack narrow" onSubmit=${submit}>
@@ -75,9 +72,6 @@ function OnHostname({ bucket, here, reload }) {
   const own = new URL(here).hostname;
   if (bucket.globalAliases.includes(own)) return null;
   if (/^[\d.]+$|^\[/.test(own)) return html`<p>${t("website.by_name")}</p>`;
-  const addAlias = () => withToast(async () => {
-    await change("AddBucketAlias", { bucketId: bucket.id, globalAlias: own });
-    await reload();
-  }, t("saved"));
+  const addAlias = () => reloadAfter(change("AddBucketAlias", { bucketId: bucket.id, globalAlias: own }), reload, t("saved"));
   return html`<p>${t("website.here_hint")}</p><div><${AsyncButton} class="button" run=${addAlias}>${t("website.here", { address: here })}<//></div>`;
 }

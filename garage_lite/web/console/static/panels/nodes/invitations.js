@@ -7,7 +7,7 @@ import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Nearby, SecondNodeWarning } from "./nearby.js";
@@ -20,10 +20,7 @@ export function Invitations() {
     setMade(await change("InviteClusterNode", {}));
     await open.reload();
   });
-  const revoke = (id) => withToast(async () => {
-    await change("RevokeClusterInvitation", { id });
-    await open.reload();
-  }, t("saved"));
+  const revoke = (id) => reloadAfter(change("RevokeClusterInvitation", { id }), open.reload, t("saved"));
   return html`
     <div class="row"><${AsyncButton} class="button primary" run=${invite}><${Icon} name="plus" />${t("invite.button")}<//>
       <button class="button" onClick=${() => setChecking(true)}>${t("reach.button")}</button></div>

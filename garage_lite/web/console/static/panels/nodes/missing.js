@@ -5,7 +5,7 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { reloadAfter, toast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useEffect, useRef, useState } from "../../view.js";
@@ -94,10 +94,7 @@ export function MissingBlocks({ node }) {
     known.current = {};
     return result.reload();
   };
-  const retry = () => withToast(async () => {
-    await onNode(node, "RetryBlockResync", { all: true });
-    await reload();
-  }, t("rescue.retry_done"));
+  const retry = () => reloadAfter(onNode(node, "RetryBlockResync", { all: true }), reload, t("rescue.retry_done"));
   const toggle = (id) => setChosen((now) => now.includes(id) ? now.filter((other) => other !== id) : [...now, id]);
   return html`
     <header class="stack"><a href=${to("nodes")}>${t("shell.nodes")}</a><${Title}>${t("rescue.missing")}<//></header>

@@ -5,7 +5,7 @@ import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
 import { Notice, QueryResult } from "../../parts/status.js";
-import { withToast } from "../../parts/toasts.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
 import { html, useState } from "../../view.js";
@@ -28,10 +28,7 @@ export function Staged({ nodes, layout, pending, reload }) {
   }, [changes]);
   const names = Object.fromEntries(nodes.map((node) => [node.id, nodeName(node)]));
   const offline = nodes.filter((node) => node.role?.capacity && !node.isUp).map(nodeName).join(", ");
-  const discard = () => withToast(async () => {
-    await change("RevertClusterLayout");
-    await reload();
-  }, t("staged.discarded"));
+  const discard = () => reloadAfter(change("RevertClusterLayout"), reload, t("staged.discarded"));
   const drop = html`<button class="button quiet danger" onClick=${discard}>${t("staged.discard")}</button>`;
   return html`
     <section class="card stack staged"><div><h2>${t("staged.title")}</h2><p class="hint">${t("staged.hint")}</p></div>

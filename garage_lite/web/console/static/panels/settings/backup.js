@@ -2,8 +2,9 @@
 import { change, read, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Notice, ProgressBar, QueryResult, Tag } from "../../parts/status.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { Job, useJobs } from "../../parts/job.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { reloadAfter, toast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { bytes, dateTime, duration, percent, relative, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -21,7 +22,7 @@ export function BackupSummary() {
   const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
   if (!status.schedule && !status.lastGood) return html`<${Notice} action=${link}>${t("backup.none_hint")}<//>`;
   return html`<section class="card stack tight"><div class="spread"><h2>${t("backup.title")}</h2><a href=${to("settings")}>${t("backup.manage")}</a></div>
-    <${LastGood} status=${status} />${!status.schedule && html`<p class="soft">${t("backup.off")}</p>`}<${Running} status=${status} /></section>`;
+    <${LastGood} status=${status} />${!status.schedule && html`<p class="soft">${t("backup.off")}</p>`}<${Job} progress=${progressOf(status)} /></section>`;
 }
 
 const LastGood = ({ status: { lastGood, isOverdue } }) => html`<div>
@@ -29,24 +30,20 @@ const LastGood = ({ status: { lastGood, isOverdue } }) => html`<div>
     ${" "}${isOverdue && html`<${Tag} kind="bad">${t("backup.overdue")}<//>`}</p>
   ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${t("contents.objects", { n: lastGood.objects })} · ${bytes(lastGood.bytes)}</p>`}</div>`;
 
-function Running({ status: { isRunning, progress } }) {
+function progressOf({ isRunning, progress }) {
   if (!isRunning) return null;
   const phase = progress ? t(`backup.phase_${progress.phase}`) : t("backup.running");
   const share = progress?.total ? progress.done / progress.total : 0;
-  return html`<div class="stack tight"><${ProgressBar} value=${share} label=${phase} />
-    <p class="soft small-text">${phase}${progress?.total > 0 && ` · ${percent(share)} · ${bytes(progress.bytes)}`}</p></div>`;
+  return { label: phase, share, text: progress?.total > 0 ? `${phase} · ${percent(share)} · ${bytes(progress.bytes)}` : phase };
 }
 
 export function Backup() {
-  const result = useQuery(fetchStatus, [], 2);
+  const result = useJobs(fetchStatus);
   const folder = result.data?.schedule?.folder;
   const { data: place } = useQuery(() => request("/api/backup/place"), [folder]);
   const [dialog, setDialog] = useState(null);
   const close = () => setDialog(null);
-  const start = (operation) => () => withToast(async () => {
-    await change(operation);
-    await result.reload();
-  });
+  const start = (operation) => () => reloadAfter(change(operation), result.reload);
   const save = async (path, body) => {
     await request(path, { body });
     await result.reload();
@@ -61,10 +58,10 @@ export function Backup() {
           : html`<p class="soft">${t("backup.off")}</p>`}
         ${lastGood && lastGood.folder !== folder && html`<p class="soft">${t("backup.last_in")} <span class="mono">${sanitizeName(lastGood.folder)}</span></p>`}
         ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
-        ${lastError && lastError.message !== lastVerification?.error && html`<${Notice} kind="bad">${t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })}<//>`}
+        <${Job} progress=${progressOf(status)}
+          error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
         ${lastVerification && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
           ${t(lastVerification.error ? "backup.verify_failed" : "backup.verified", { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
-        <${Running} status=${status} />
         <div class="row">
           ${schedule && !isRunning && html`<${AsyncButton} key="now" class="button" run=${start("StartBackup")}>${t("backup.now")}<//>`}
           ${schedule?.lastGoodAt && !isRunning && html`<${AsyncButton} key="verify" class="button" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}

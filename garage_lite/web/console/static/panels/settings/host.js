@@ -2,7 +2,7 @@
 import { request, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { reloadAfter, toast } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -11,10 +11,7 @@ const POWER_COMMANDS = { restart: "restart_box", off: "switch_off" };
 export function Host() {
   const result = useQuery(() => request("/api/box"), []);
   const [open, setOpen] = useState("");
-  const setClock = () => withToast(async () => {
-    await request("/api/box/clock", { body: { now: Date.now() / 1000 } });
-    await result.reload();
-  });
+  const setClock = () => reloadAfter(request("/api/box/clock", { body: { now: Date.now() / 1000 } }), result.reload);
   const join = async (fields) => {
     await request("/api/box/wifi", { body: { ...fields, country: fields.country.toUpperCase() } });
     toast(t("box.joining"));

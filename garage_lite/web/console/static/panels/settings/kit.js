@@ -2,6 +2,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
+import { saveFile } from "../../parts/save-file.js";
 import { Notice } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
@@ -22,7 +23,7 @@ export function Kit() {
   const [asking, setAsking] = useState(false);
   const make = async ({ password }) => {
     const kit = await change("CreateRecoveryKit", undefined, undefined, password);
-    save(kit.fileName, kit.kit);
+    saveFile(kit.fileName, kit.kit);
     setMade(kit);
     result.reload();
   };
@@ -42,13 +43,4 @@ export function Kit() {
     ${made && !asking && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
       <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} />
       <div class="actions"><button class="button primary" onClick=${confirm}>${t("done")}</button></div><//>`}</section>`;
-}
-
-function save(name, text) {
-  const address = URL.createObjectURL(new Blob([text], { type: "text/plain" }));
-  const link = document.createElement("a");
-  link.href = address;
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(address), 60_000);
 }

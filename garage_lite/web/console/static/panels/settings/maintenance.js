@@ -3,7 +3,7 @@ import { onNode, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
 import { dateTime, number, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -43,10 +43,7 @@ export function Maintenance() {
   const result = useQuery(readScrub, [], POLL_SECONDS);
   const isAppliance = useQuery(() => request("/api/box/addresses"), []).data;
   const launch = (repairType) => onNode("self", "LaunchRepairOperation", { repairType });
-  const scrub = (command) => () => withToast(async () => {
-    await launch({ scrub: command });
-    await result.reload();
-  }, t(`machine.scrub_${command}_done`));
+  const scrub = (command) => () => reloadAfter(launch({ scrub: command }), result.reload, t(`machine.scrub_${command}_done`));
   const repair = () => withToast(async () => {
     await launch("tables");
     await onNode("self", "RetryBlockResync", { all: true });

@@ -1,18 +1,17 @@
 // This node's imports: the progress of the running one, and the reports of the others.
 import { change, read, useQuery } from "../../api.js";
-import { FormDialog } from "../../parts/dialog.js";
-import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { Job, POLL_SECONDS, useJobs } from "../../parts/job.js";
+import { QueryResult, Tag } from "../../parts/status.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { ImportDialog } from "./import-dialog.js";
-import { Findings, Progress, reportText, Totals } from "./progress.js";
+import { Findings, progressOf, reportText, Totals } from "./progress.js";
 
-const SECONDS = 2;
 const STATE_TAGS = { complete: "good", incomplete: "warn", failed: "bad" };
 const NOTE_TAGS = { public: "bad", skipped: "warn", conflict: "warn", warning: "warn", taken: "good" };
 
 export function Imports() {
-  const result = useQuery(() => read("ListImports"), [], SECONDS);
+  const result = useJobs(() => read("ListImports"));
   const [starting, setStarting] = useState(false);
   return html`<section class="card stack"><div><h2>${t("transfer.imports")}</h2><p class="hint">${t("transfer.imports_hint")}</p></div>
     <${QueryResult} result=${result}>${(jobs) => html`
@@ -29,28 +28,21 @@ function State({ state, complete }) {
 
 function Import({ job, isLatest, reload }) {
   const [toggled, setToggled] = useState(null);
-  const [canceling, setCanceling] = useState(false);
   const isRunning = job.state === "running";
   const isOpen = toggled ?? (isLatest && !isRunning);
-  const cancel = async () => {
-    await change("CancelImport", { id: job.id });
-    await reload();
-  };
+  const stop = () => change("CancelImport", { id: job.id }).then(reload);
+  const toggle = html`<button class="button small" aria-expanded=${isOpen} onClick=${() => setToggled(!isOpen)}>${t(isOpen ? "transfer.hide_report" : "transfer.show_report")}</button>`;
   return html`<article class="stack transfer">
     <div class="spread"><div><h3 class="mono">${job.url}</h3><p class="soft small-text">${dateTime(job.startedAt)}</p></div><${State} ...${job} /></div>
-    ${isRunning ? html`<${Progress} run=${job} />` : html`<${Totals} counts=${job.counts} />`}
-    ${job.error && html`<${Notice} kind="bad">${reportText(job.error)}<//>`}
-    ${isLatest && !isRunning && !job.complete && html`<p class="hint">${t("transfer.run_again")}</p>`}
-    <div class="row">
-      <button class="button small" aria-expanded=${isOpen} onClick=${() => setToggled(!isOpen)}>${t(isOpen ? "transfer.hide_report" : "transfer.show_report")}</button>
-      ${isRunning && html`<button class="button small" onClick=${() => setCanceling(true)}>${t("transfer.stop")}</button>`}</div>
-    ${isOpen && html`<${Report} id=${job.id} isRunning=${isRunning} />`}
-    ${canceling && html`<${FormDialog} title=${t("transfer.stop")} action=${t("transfer.stop")} danger close=${() => setCanceling(false)} submit=${cancel}>
-      <p>${t("transfer.stop_hint")}</p><//>`}</article>`;
+    ${!isRunning && html`<${Totals} counts=${job.counts} />`}
+    <${Job} progress=${isRunning && progressOf(job)} error=${job.error && reportText(job.error)} actions=${toggle}
+      cancel=${isRunning && { label: t("transfer.stop"), question: t("transfer.stop_hint"), run: stop }}>
+      ${isLatest && !isRunning && !job.complete && html`<p class="hint">${t("transfer.run_again")}</p>`}<//>
+    ${isOpen && html`<${Report} id=${job.id} isRunning=${isRunning} />`}</article>`;
 }
 
 function Report({ id, isRunning }) {
-  const result = useQuery(() => read("GetImport", { id }), [id, isRunning], isRunning ? SECONDS : 0);
+  const result = useQuery(() => read("GetImport", { id }), [id, isRunning], isRunning ? POLL_SECONDS : 0);
   return html`<${QueryResult} result=${result}>${({ buckets, keys, notes, failures, counts }) => html`
     ${buckets.map((bucket) => html`<div key=${bucket.name} class="stack tight">
       <h4>${sanitizeName(bucket.name)} <${State} state=${bucket.state} complete=${!bucket.counts.failed && !bucket.counts.conflicts} /></h4>

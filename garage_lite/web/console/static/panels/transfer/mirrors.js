@@ -1,19 +1,19 @@
 // This node's mirrors: their last success, progress and errors, and what can be done with them.
-import { change, read, useQuery } from "../../api.js";
+import { change, read } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { FormDialog } from "../../parts/dialog.js";
+import { Job, useJobs } from "../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
-import { toast, withToast } from "../../parts/toasts.js";
+import { reloadAfter, toast } from "../../parts/toasts.js";
 import { dateTime, duration, relative, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { MirrorDialog } from "./mirror-dialog.js";
-import { Findings, Progress, Totals } from "./progress.js";
+import { Findings, progressOf, Totals } from "./progress.js";
 
-const SECONDS = 2;
 const STATE_TAGS = { ok: "good", failed: "bad", paused: "warn" };
 
 export function Mirrors() {
-  const result = useQuery(() => read("ListMirrors"), [], SECONDS);
+  const result = useJobs(() => read("ListMirrors"));
   const [edited, setEdited] = useState(null);
   const [removed, setRemoved] = useState(null);
   const remove = async () => {
@@ -35,22 +35,15 @@ export function Mirrors() {
 
 function Mirror({ mirror, reload, children }) {
   const { name, state, paused, lastGoodAt, lastRun, nextRunAt, progress } = mirror;
-  const call = (operation, fields) => () => withToast(async () => {
-    await change(operation, { name, ...fields });
-    await reload();
-  });
+  const call = (operation, fields) => () => reloadAfter(change(operation, { name, ...fields }), reload);
   const target = sanitizeName(`${mirror.url}/${mirror.remoteBucket}/${mirror.remotePrefix}`);
   return html`<article class="stack transfer">
     <div class="spread"><div><h3>${name}</h3><p class="soft small-text">${t("transfer.route", { bucket: mirror.bucket ?? t("transfer.bucket_deleted"), target })}</p></div>
       <span>${mirror.isBehind && html`<${Tag} kind="bad">${t("transfer.behind")}<//>`} <${Tag} kind=${STATE_TAGS[state]}>${t(`transfer.mirror_${state}`)}<//></span></div>
     <div><p><strong>${lastGoodAt ? t("transfer.last_good", { when: relative(-mirror.lagSeconds) }) : t("transfer.never")}</strong></p>
-      <p class="soft small-text">${[
-        t("transfer.every", { interval: duration(mirror.intervalSeconds) }),
-        t(mirror.delete ? "transfer.deletes" : "transfer.keeps"),
-        nextRunAt && t("transfer.next_run", { when: dateTime(nextRunAt) }),
-      ].filter(Boolean).join(" · ")}</p></div>
-    ${progress && html`<${Progress} run=${progress} />`}
-    ${lastRun?.error && html`<${Notice} kind="bad">${t("transfer.run_failed", { when: dateTime(lastRun.endedAt), why: sanitizeName(lastRun.error) })}<//>`}
+      <p class="soft small-text">${t("transfer.every", { interval: duration(mirror.intervalSeconds) })} · ${t(mirror.delete ? "transfer.deletes" : "transfer.keeps")}</p></div>
+    <${Job} progress=${progress && progressOf(progress)} nextRun=${nextRunAt && t("transfer.next_run", { when: dateTime(nextRunAt) })}
+      error=${lastRun?.error && t("transfer.run_failed", { when: dateTime(lastRun.endedAt), why: sanitizeName(lastRun.error) })} />
     ${lastRun && html`<details><summary>${t("transfer.last_run")}</summary><div class="stack"><${Totals} counts=${lastRun.counts} />
       ${lastRun.counts.deleted > 0 && html`<p>${t("transfer.deleted", { n: lastRun.counts.deleted })}</p>`}
       <${Findings} title=${t("transfer.notes")} findings=${lastRun.notes} />

@@ -1,5 +1,4 @@
 // The progress of a running import or mirror, and the objects that it could not copy.
-import { Notice, ProgressBar } from "../../parts/status.js";
 import { bytes, inMinutes, rate, sanitizeName, serverText, t } from "../../texts.js";
 import { html } from "../../view.js";
 
@@ -7,7 +6,8 @@ import { html } from "../../view.js";
 export const reportText = (message) => serverText(sanitizeName(message)).replace(/ --(versions|overwrite|ignore-etags)\.$/,
   (_, flag) => ` ${t("transfer.option", { name: t(`transfer.${flag.replace("-", "_")}`) })}.`);
 
-export function Progress({ run: { counts, bytesPerSecond, secondsLeft, retrying } }) {
+/** Return the `progress` of a `Job`. */
+export function progressOf({ counts, bytesPerSecond, secondsLeft, retrying }) {
   const { done, doneBytes, total, totalBytes } = counts;
   const share = totalBytes ? doneBytes / totalBytes : total ? done / total : 0;
   const parts = [
@@ -16,9 +16,8 @@ export function Progress({ run: { counts, bytesPerSecond, secondsLeft, retrying 
     bytesPerSecond > 0 && rate(bytesPerSecond),
     secondsLeft > 0 && t("transfer.time_left", { time: inMinutes(secondsLeft) }),
   ];
-  return html`<div class="stack tight"><${ProgressBar} value=${share} label=${t("transfer.state_running")} />
-    <p class="soft small-text">${parts.filter(Boolean).join(" · ")}</p>
-    ${retrying && html`<${Notice} kind="warn">${t("transfer.retrying", { why: retrying })}<//>`}</div>`;
+  const warning = retrying && t("transfer.retrying", { why: retrying });
+  return { label: t("transfer.state_running"), share, text: parts.filter(Boolean).join(" · "), warning };
 }
 
 export const Totals = ({ counts }) => html`<p>${t("transfer.totals", {

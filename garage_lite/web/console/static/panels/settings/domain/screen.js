@@ -3,6 +3,7 @@ import { change, read, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
 import { Field, FormDialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
+import { useJobs } from "../../../parts/job.js";
 import { Notice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
 import { toast } from "../../../parts/toasts.js";
@@ -12,8 +13,6 @@ import { html, useState } from "../../../view.js";
 import { Setup } from "./setup.js";
 import { PublicConsole, Status } from "./status.js";
 
-const POLL_SECONDS = 2;
-
 export function DomainCard() {
   const { data } = useQuery(() => read("GetPublicAddresses"), []);
   return html`<section class="card spread"><div class="grow"><h2>${t("domain.title")}</h2><p class="hint">${t("domain.hint")}</p>
@@ -22,7 +21,7 @@ export function DomainCard() {
 }
 
 export function DomainScreen() {
-  const result = useQuery(() => Promise.all([read("GetHttpsStatus"), read("GetPublicAddresses")]), [], POLL_SECONDS);
+  const result = useJobs(() => Promise.all([read("GetHttpsStatus"), read("GetPublicAddresses")]));
   const [editing, setEditing] = useState(false);
   const { reload } = result;
   const saved = async () => {

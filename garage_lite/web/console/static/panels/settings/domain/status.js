@@ -3,6 +3,7 @@ import { change } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Copyable } from "../../../parts/copy.js";
 import { FormDialog } from "../../../parts/dialog.js";
+import { Job } from "../../../parts/job.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { date, dateTime, serverText, t } from "../../../texts.js";
@@ -44,8 +45,7 @@ const Certificate = ({ name, state, isBusy, expiresAt, nextAttemptAt, error }) =
   <div class="spread"><code>${name}</code><${Tag} kind=${isBusy ? "" : KINDS[state]}>${t(`domain.state_${isBusy ? "busy" : state}`)}<//></div>
   ${expiresAt && html`<p class="soft small-text">${t(state === "valid" ? "domain.expires" : "domain.expired", { date: date(expiresAt) })}${" "}
     ${state === "valid" && !error && !isBusy && nextAttemptAt && t("domain.renews", { date: date(nextAttemptAt) })}</p>`}
-  ${error && html`<p class="error">${serverText(error)}</p>`}
-  ${error && !isBusy && nextAttemptAt && html`<p class="soft small-text">${t("domain.next", { when: dateTime(nextAttemptAt) })}</p>`}</div></li>`;
+  <${Job} error=${error && serverText(error)} nextRun=${error && !isBusy && nextAttemptAt && t("domain.next", { when: dateTime(nextAttemptAt) })} /></div></li>`;
 
 export function PublicConsole({ status: { settings, consoleUrl }, reload }) {
   const [confirming, setConfirming] = useState(false);

@@ -1,0 +1,58 @@
+// What a restore and a purge have in common: both run as a preview first, and report alike.
+import { change, read } from "../../api.js";
+import { Job, useJobs } from "../../parts/job.js";
+import { ErrorNotice } from "../../parts/status.js";
+import { bytes, currentLanguage, sanitizeName, t } from "../../texts.js";
+import { html, useEffect, useState } from "../../view.js";
+
+export const withZone = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "long" });
+export const zoneHint = () => t("rewind.zone", { zone: Intl.DateTimeFormat().resolvedOptions().timeZone });
+
+/** Follows the job that this page started or, without one, the latest one that is no preview. */
+export function useBucketJob(listing, canceling, bucketId, reload) {
+  const [started, setStarted] = useState(null);
+  const [error, setError] = useState(null);
+  const pick = (jobs) => jobs?.find(({ id, preview }) => (started ? id === started.id : !preview));
+  const jobs = useJobs(() => read(listing, { bucketId }), [bucketId, started?.id], (data) => pick(data)?.state === "running");
+  const job = pick(jobs.data);
+  const running = job?.state === "running";
+  useEffect(() => {
+    if (job && !running && !job.preview) reload();
+  }, [running, jobs.data]);
+  const attempt = (work) => {
+    setError(null);
+    return work().catch(setError);
+  };
+  const cancel = running && { label: t("rewind.stop"), run: () => attempt(() => change(canceling, { bucketId, id: job.id })) };
+  // A preview no longer describes the form once the form has been edited.
+  const edited = () => started?.preview && !running && setStarted(null);
+  const problems = html`<${ErrorNotice} error=${error ?? jobs.error} />
+    ${started && jobs.data && !job && html`<p class="notice warn">${t("rewind.lost")}</p>`}`;
+  return { job, running, problems, cancel, attempt, setStarted, edited };
+}
+
+/** `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". */
+export function Report({ job, title, texts, cancel, children }) {
+  const { state, failed, preview } = job;
+  const states = {
+    running: t(`${texts}.running`, { n: job.examined }),
+    finished: preview ? t("rewind.previewed") : failed ? t(`${texts}.incomplete`) : t(`${texts}.finished`),
+    canceled: t("rewind.canceled"),
+    failed: t("rewind.failed", { why: job.error }),
+  };
+  const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock") };
+  const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
+  return html`<h3>${title}</h3>
+    ${job.warnings.map(({ code, message }) => html`<p key=${code} class="notice warn">${warnings[code] ?? message}</p>`)}
+    <${Job} status=${states[state]} progress=${state === "running" && { label: t(`${texts}.title`) }} cancel=${cancel}>${children}
+      ${failed > 0 && html`<${Keys} title=${t(`${texts}.failures`, { n: failed })} names=${failures} total=${failed} />`}<//>`;
+}
+
+/** The number and size of some objects in the text with the key `text`, and the first of their names. */
+export const Tally = ({ text, tally: { objects, bytes: size, examples } }) => html`
+  <${Keys} title=${t(text, { n: objects, size: bytes(size) })} names=${examples} total=${objects} />`;
+
+const Keys = ({ title, names, total }) => html`
+  <div><p>${title}</p>
+    ${names.length > 0 && html`<ul class="names">${names.map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>`}
+    ${total > names.length && html`<p class="soft">${t("uploads.more", { n: total - names.length })}</p>`}</div>`;
