@@ -12,7 +12,7 @@ from garage_lite.config.schema import DB_ENGINE_KEYS, ROOT_KEYS, SECTIONS
 from garage_lite.core import limits
 from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
-from garage_lite.web.admin.operations import OPERATIONS as ADMIN_OPERATIONS
+from garage_lite.services.operations import OPERATIONS as ADMIN_OPERATIONS
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
 from garage_lite.web.s3.protocol.operations import OPERATIONS
 from tests.web.admin.garage_series import SERIES

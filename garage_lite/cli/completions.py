@@ -155,7 +155,7 @@ def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
     """Fetch the names of the expected kind from the node. Return none if it does not respond
     quickly."""
     if line.kind == "endpoint":
-        from garage_lite.web.admin.operations import OPERATIONS
+        from garage_lite.services.operations import OPERATIONS
 
         return sorted(OPERATIONS)
     fetch = _SOURCES.get(line.kind or "")

@@ -19,6 +19,7 @@ from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.node import Node
+from garage_lite.services.operations import OPERATIONS
 from garage_lite.services.transfer.importing.context import ImportContext
 from garage_lite.services.transfer.importing.loader import ImportLoader
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
@@ -67,6 +68,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         ),
         cluster=node.cluster,
         access=_access(node),
+        operations=OPERATIONS,
         mesh=mesh,
         port_mapper=_port_mapper(node, mesh),
         started_us=node.platform.clock.monotonic_us(),

@@ -20,7 +20,6 @@ from garage_lite.node import Node
 from garage_lite.privileged.protocol import SOCKET, WEB_PORTS, Refused
 from garage_lite.privileged.web_ports import request_bound_socket
 from garage_lite.server.admin_context import router_finder
-from garage_lite.services.certificates.feature import DIRECTORY_NAME
 from garage_lite.services.certificates.forwarding import WebPortForwarding
 from garage_lite.services.certificates.probe import CHALLENGE_PATH, HTTP_PORT, PortProbe
 from garage_lite.services.certificates.router import HostRouter, PublicHosts, host_of
@@ -29,7 +28,7 @@ from garage_lite.system import environment
 from garage_lite.systemd import INHERITED_PREFIX
 from garage_lite.web.admin.service import STOP_SECONDS, HttpPort, bounded_server, open_port
 from garage_lite.web.console import app
-from garage_lite.web.console.listener import ConsoleListeners, not_found
+from garage_lite.web.console.listener import HTTPS_DIRECTORY, ConsoleListeners, not_found
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.middleware import Service
 from garage_lite.web.http.server import HttpListener, HttpServer, listen, split_address
@@ -57,7 +56,7 @@ async def start_https(
     node: Node, consoles: ConsoleListeners, services: PublicServices
 ) -> HttpsService:
     platform, ports = node.platform, PublicPorts(node, consoles, services)
-    directory = f"{consoles.console.account.directory}/{DIRECTORY_NAME}"
+    directory = f"{consoles.console.account.directory}/{HTTPS_DIRECTORY}"
     service = HttpsService(
         directory, platform.files, platform.clock, node.catalog, ports, environment()
     )

@@ -27,18 +27,22 @@ from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context, import_loader
 from garage_lite.server.mirrors import mirror_loader
 from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup import remote
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.certificates.feature import HttpsFeature
+from garage_lite.services.certificates.operations import HTTPS
 from garage_lite.services.export.operations import export_operations
+from garage_lite.services.notifications.sender import deliver_events
+from garage_lite.services.transfer.importing.operations import IMPORTS
+from garage_lite.services.transfer.mirror.operations import MIRRORS
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
+from garage_lite.web.admin.handlers import network
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
-from garage_lite.web.admin.health import network
-from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
-from garage_lite.web.admin.notifications.sender import deliver_events
 from garage_lite.web.admin.operations import bound_operations
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.service import AdminEndpoint
@@ -78,15 +82,18 @@ async def open_listeners(
 
     They open in this order and close in reverse. Console ports that were already open stay open.
     """
-    config = node.config
-    console_directory = console_listeners.console.account.directory
+    config, console = node.config, console_listeners.console
     admin = admin_context(node, mesh)
-    backups = BackupService(Host(), node, admin.facts.hostname, console_directory)
+    backups = BackupService(Host(), node, admin.facts.hostname, console.account.directory)
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
     https = HttpsFeature(partial(_start_https, node, admin, console_listeners, opened))
     imports, mirrors = import_loader(node), mirror_loader(node, mesh, admin)
-    admin = replace(admin, https=https, backups=backups, imports=imports, mirrors=mirrors)
+    admin = replace(admin, https=https, backups=backups, mirrors=mirrors)
+    admin.services.add(BACKUPS, backups)
+    admin.services.add(HTTPS, https)
+    admin.services.add(IMPORTS, imports)
+    admin.services.add(MIRRORS, mirrors)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = remote.SourceServer(backups, node.platform.entropy)
@@ -114,7 +121,7 @@ async def open_listeners(
         node.workers.check_presence()
         slow_hash = admin.access.tokens.hasher
         console_backend = AttachedNode(api, context, _s3_context(node, admin), slow_hash, history)
-        stop.enter_context(console_listeners.console.running(console_backend))
+        stop.enter_context(console.running(console_backend))
         for name, address in _console_addresses(config):
             await stop.enter_async_context(
                 console_listeners.listen(address, certificates.get(name))

@@ -16,7 +16,7 @@ from garage_lite.node import Node
 from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, Settings
 from garage_lite.web.admin.handlers.cluster import quorum_nodes
-from garage_lite.web.admin.health.reports import cluster_state
+from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)

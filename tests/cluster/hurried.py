@@ -22,7 +22,7 @@ def main() -> None:
     from garage_lite import cli
     from garage_lite.server import listeners
     from garage_lite.server import main as server_main
-    from garage_lite.web.admin.health.monitor import HealthMonitor
+    from garage_lite.services.alerts.monitor import HealthMonitor
 
     tune = server_main.tune_interpreter
 

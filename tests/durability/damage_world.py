@@ -37,10 +37,10 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.admin_context import admin_context
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.server.main import startup_error_message
+from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup.service import BackupService
-from garage_lite.web.admin.health.events import list_problems
-from garage_lite.web.admin.health.losses import accept_losses
-from garage_lite.web.admin.health.monitor import HealthMonitor
+from garage_lite.web.admin.handlers.health import list_problems
+from garage_lite.web.admin.handlers.losses import accept_losses
 from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.store.world import Bytes
@@ -140,7 +140,7 @@ class Machine(SimNode):
 
     async def troubles(self) -> set[str]:
         """Return the kinds of problems and notices, and the actions that `troubles` advises."""
-        found = await self.run(lambda _: list_problems(self.admin, AdminFields(None)))
+        found = await self.run(lambda _: list_problems.run(self.admin, AdminFields(None)))
         kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
         return kinds | {action["name"] for each in found["troubles"] for action in each["actions"]}
 
@@ -250,7 +250,7 @@ class Site(Cluster):
                 await machine.run(lambda node, s=secrets: node.storage.keyring.restore(s))
 
     async def accept_losses(self) -> None:
-        await self.first.run(lambda _: accept_losses(self.first.admin, AdminFields(None)))
+        await self.first.run(lambda _: accept_losses.run(self.first.admin, AdminFields(None)))
 
     async def finish_upload(self) -> tuple[Name, bytes] | None:
         """Complete the unfinished upload. Return the new object, or None if that is refused."""

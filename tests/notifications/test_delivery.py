@@ -11,10 +11,10 @@ from garage_lite.core.health.conditions import ConditionKind, Observations, cond
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers import notifications
-from garage_lite.web.admin.health import webhook
-from garage_lite.web.admin.health.probes import observe
+from garage_lite.services.alerts import webhook
+from garage_lite.services.notifications.sender import deliver_events
+from garage_lite.web.admin.handlers.health_probes import observe
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
-from garage_lite.web.admin.notifications.sender import deliver_events
 from tests.notifications.receiver import receiver
 from tests.waiting import until_async
 from tests.web.admin.conftest import lone

@@ -18,7 +18,7 @@ from tests.web.message_examples import EXAMPLES
 SOURCE = Path(garage_lite.__file__).parent
 FULLY_TRANSLATED = (
     *("core/model/access", "core/model/notifications", "core/model/object_lock"),
-    *("services/certificates", "services/transfer", "web/admin/mirrors", "web/admin/notifications"),
+    *("services/certificates", "services/transfer", "services/notifications"),
 )
 """Every error that these packages raise for a user must have a translation."""
 INTERNAL_ERRORS = ("AssertionError", "InvariantBroken", "RuntimeError", "TypeError", "ValueError")

@@ -13,7 +13,7 @@ from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.text.normalize import printable
 from garage_lite.web.admin.handlers.durability import zone_warning_text
-from garage_lite.web.admin.health.messages import notice_text, objects_text, sentence_of
+from garage_lite.web.admin.handlers.event_messages import notice_text, objects_text, sentence_of
 from garage_lite.web.i18n import translate
 
 LANGUAGE = "en"

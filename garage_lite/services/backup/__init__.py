@@ -16,5 +16,6 @@ metadata, so a backup does not depend on how the block store arranges its files.
     destination    decides where a restore puts the node and its settings
     restore        fills an empty node from a folder
     service        the running node's part: snapshots, the hold on blocks and the schedule
+    operations     the admin operations
     remote         the RPC by which a command uses a running node as its source
 """

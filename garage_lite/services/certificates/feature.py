@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from garage_lite.services.certificates.service import HttpsService
-
-DIRECTORY_NAME: Final = "https"
-"""The folder with the settings and certificates, next to the console's account."""
 
 
 class HttpsFeature:
@@ -45,6 +42,15 @@ class HttpsFeature:
     def console_url(self) -> str | None:
         """Return the console's public address, if the owner has asked for one."""
         return None if self.service is None else self.service.console_url()
+
+    def websites(self) -> list[dict[str, str | None]] | None:
+        """Return the websites under the domain, or None if no domain is set."""
+        if self.service is None or self.service.settings is None:
+            return None
+        return [
+            {"alias": alias, "host": host, "url": self.service.url(host)}
+            for alias, host in self.service.websites()
+        ]
 
     def problems(self) -> tuple[tuple[str, str], ...]:
         """Return the name of a certificate, or "", and the reason for each alert."""

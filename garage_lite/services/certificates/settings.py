@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from garage_lite.core.errors import BadRequest
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.services.certificates.providers import PROVIDERS
+from garage_lite.web.site.host import ascii_name
 
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 HTTP_01: Final = "http-01"
@@ -102,20 +103,6 @@ def parse_domain(text: str) -> str:
     if len(name) > DOMAIN_CHARS_MAX:
         raise BadRequest(f"The domain is longer than {DOMAIN_CHARS_MAX} characters.")
     return name
-
-
-def ascii_name(name: str) -> str:
-    """Encode an international name. Raises BadRequest where Python's codec would silently turn some
-    letters into others."""
-    if name.isascii():
-        return name
-    try:
-        encoded = name.encode("idna")
-        if encoded.decode("idna") == name:
-            return encoded.decode()
-    except UnicodeError:
-        pass
-    raise BadRequest(f"Enter {_quoted(name)} in its ASCII form, which contains `xn--`.")
 
 
 def _is_address(text: str) -> bool:

@@ -2,9 +2,7 @@
 page and the manual.
 
     service        HTTP server and request routing
-    operations     table of all Admin API operations
-    bucket_restore the operations that restore a bucket to an earlier time, or purge later writes
-    imports        the operations that import buckets from another server
+    operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document
@@ -15,10 +13,7 @@ page and the manual.
     manual         serves the manual
     manual_search  finds sections of the manual
     markdown       Markdown to HTML, for the manual
-    protocol/      context, request parsing, errors and authorization
+    protocol/      declarations, context, request parsing, errors and authorization
     handlers/      operations on the cluster, nodes, buckets, keys and tokens
-    health/        health monitoring, events, alerts and recovery kits
-    notifications/ targets and rules of event notifications, and their delivery over HTTP
-    mirrors/       operations on mirrors to other S3 servers
     static/        the OpenAPI document, as JSON
 """

@@ -411,19 +411,15 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
 
 
 def _mirrors(page: Exposition, context: AdminContext) -> None:
-    loaded = context.mirrors.loaded if context.mirrors else None
-    records = {name: each.record for name, each in loaded.by_name.items()} if loaded else {}
+    figures = context.mirrors.figures(context.clock.now_ms()) if context.mirrors else {}
     behind = dict(context.mirrors.behind()) if context.mirrors else {}
-    now_ms = context.clock.now_ms()
 
     def add(name: str, info: str, values: Mapping[str, int]) -> None:
         samples = [({"mirror": each}, values[each]) for each in sorted(values)]
         page.samples(f"garage_lite_{name}", info, "gauge", samples)
 
-    flags = {name: int(name in behind) for name in (*records, *behind)}
-    good = {name: (each.good_ms or 0) // 1000 for name, each in records.items()}
-    lags = {name: each.lag_s(now_ms) for name, each in records.items()}
-    failed = {name: each.failed_runs for name, each in records.items()}
+    flags = {name: int(name in behind) for name in (*figures, *behind)}
+    good, lags, failed = ({name: each[at] for name, each in figures.items()} for at in range(3))
     add("mirror_behind", "Whether the mirror is behind", flags)
     add("mirror_last_success_timestamp_seconds", "Start of the last complete run, or 0", good)
     add("mirror_lag_seconds", "Age of the copy on the other server", lags)

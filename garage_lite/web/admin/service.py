@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Container, Mapping
 from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import parse_qsl
@@ -33,13 +33,14 @@ from garage_lite.core.tracing import Tracer
 from garage_lite.web.admin import manual, openapi
 from garage_lite.web.admin.domain_check import check_domain
 from garage_lite.web.admin.handlers.cluster import health
-from garage_lite.web.admin.health.events import FaultProbe
+from garage_lite.web.admin.handlers.health import FaultProbe
 from garage_lite.web.admin.legacy_paths import LegacyPath, find_legacy_path
-from garage_lite.web.admin.operations import AdminOperation, BodyForm, call, operation
+from garage_lite.web.admin.operations import call, operation
 from garage_lite.web.admin.prometheus import CONTENT_TYPE
-from garage_lite.web.admin.protocol.auth import METRICS
+from garage_lite.web.admin.protocol.auth import METRICS, TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, bad_request
+from garage_lite.web.admin.protocol.operation import AdminOperation, Body
 from garage_lite.web.admin.status_page import CONTENT_SECURITY_POLICY, status_page
 from garage_lite.web.http import internals
 from garage_lite.web.http.connection import StrictConnection
@@ -110,7 +111,7 @@ class AdminEndpoint:
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         clock = self._context.clock
         begun_us = clock.monotonic_us()
-        name, span = metric_label(request), None
+        name, span = metric_label(request, self._context.operations), None
         if self._tracer is not None:
             attributes = {"method": request.method, "uri": redacted(request.path)}
             traceparent = request.headers.get(TRACEPARENT)
@@ -195,15 +196,23 @@ class AdminEndpoint:
         if request.get(TRUSTED):
             return ""
         headers = request.headers.getall("Authorization", [])
-        return await self._context.access.check(headers, name, request.remote)
+        wanted = self._context.operations.get(name)
+        need = (
+            wanted.token
+            if wanted
+            else TokenCheck.CACHED
+            if name == METRICS
+            else TokenCheck.CONFIRMED
+        )
+        return await self._context.access.check(headers, name, need, request.remote)
 
     async def _call_v2(self, request: web.BaseRequest, name: str) -> web.Response:
         token = await self._authorize(request, name)
-        wanted = operation(name)
+        wanted = operation(self._context, name)
         if request.method != wanted.method:
             raise WrongMethod(name, wanted.method)
         members = _known_parameters(_query(request), wanted.query)
-        return await self._execute(request, name, wanted, members, token)
+        return await self._execute(request, wanted, members, token)
 
     async def _call_legacy(self, request: web.BaseRequest, version: int, path: str) -> web.Response:
         query = _query(request)
@@ -213,16 +222,15 @@ class AdminEndpoint:
         if old.operation is None:
             raise bad_request(f"v{old.removed_in}/ endpoint is no longer supported: {old.name}")
         token = await self._authorize(request, old.operation)
-        wanted = operation(old.operation)
+        wanted = operation(self._context, old.operation)
         members = _legacy_parameters(old, wanted, query)
         if old.members:
             return _json(await call(self._context, old.operation, members), 200)
-        return await self._execute(request, old.operation, wanted, members, token)
+        return await self._execute(request, wanted, members, token)
 
     async def _execute(
         self,
         request: web.BaseRequest,
-        name: str,
         wanted: AdminOperation,
         members: Mapping[str, Any],
         token: str,
@@ -230,13 +238,13 @@ class AdminEndpoint:
         parameters: Any = members
         if wanted.bearer_member is not None:
             parameters = {**members, wanted.bearer_member: token}
-        if wanted.body is not BodyForm.NONE:
+        if wanted.body is not Body.NONE:
             body = _parse_json(await _read_body(request))
-            parameters = {**members, "body": body} if wanted.body is BodyForm.MEMBER else body
+            parameters = {**members, "body": body} if wanted.body is Body.MEMBER else body
         if observer := request.get(OBSERVER):
-            observer(name, parameters)
+            observer(wanted.name, parameters)
         result = await call(
-            self._context, name, parameters, lambda other: self._authorize(request, other)
+            self._context, wanted.name, parameters, lambda other: self._authorize(request, other)
         )
         return _json(result, 200)
 
@@ -254,7 +262,7 @@ class AdminEndpoint:
         return response
 
 
-def metric_label(request: web.BaseRequest) -> str:
+def metric_label(request: web.BaseRequest, operations: Container[str]) -> str:
     """Return the request's metric label, as Garage chooses it.
 
     The label is the path, or the operation's name for the legacy API. All unknown paths share one
@@ -268,11 +276,7 @@ def metric_label(request: web.BaseRequest) -> str:
     if version in ("v0", "v1"):
         old = find_legacy_path(int(version[1]), request.method, name, set(request.rel_url.query))
         return UNKNOWN if old is None else old.name
-    try:
-        operation(name)
-    except AdminError:
-        return UNKNOWN
-    return request.path if version == "v2" else UNKNOWN
+    return request.path if version == "v2" and name in operations else UNKNOWN
 
 
 def _public_file(body: bytes, content_type: str, policy: str) -> web.Response:

@@ -18,9 +18,9 @@ from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.workers.runtime.runner import WorkerStatus
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings
+from garage_lite.web.admin.handlers.event_messages import notice_text, sentence_of
+from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.handlers.statistics import stored_totals
-from garage_lite.web.admin.health.messages import notice_text, sentence_of
-from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 from garage_lite.web.i18n import size_text, translate
 from garage_lite.web.server_messages import translate_message

@@ -21,7 +21,6 @@ from aiohttp import web
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import gateway
-from garage_lite.services.certificates.feature import DIRECTORY_NAME
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
 from garage_lite.web.console.auth.local_network import is_home_client, is_internet_client
@@ -30,6 +29,8 @@ from garage_lite.web.http.tls import Certificate
 
 log = logging.getLogger(__name__)
 
+HTTPS_DIRECTORY: Final = "https"
+"""The folder with the domain's settings and certificates, next to the console's account."""
 
 _NOT_PUBLIC: Final = (
     "The console is not available from the internet. Open it from the local network, or run "
@@ -55,7 +56,7 @@ class ConsoleListeners:
         self._files = LocalFiles()
         self.http_port = 80
         """The port that the internet reaches if this node has a domain."""
-        self.has_public_port = self._files.exists(f"{console.account.directory}/{DIRECTORY_NAME}")
+        self.has_public_port = self._files.exists(f"{console.account.directory}/{HTTPS_DIRECTORY}")
         """Whether a domain has ever been set, or checked for HTTP-01."""
         self.refuses_internet = False
         """Whether a domain is set and the console is not public."""

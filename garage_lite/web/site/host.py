@@ -34,6 +34,20 @@ def domain_of(authority: str) -> str:
     return found[1].lower()
 
 
+def ascii_name(name: str) -> str:
+    """Encode an international name. Raises BadRequest where Python's codec would silently turn some
+    letters into others."""
+    if name.isascii():
+        return name
+    try:
+        encoded = name.encode("idna")
+        if encoded.decode("idna") == name:
+            return encoded.decode()
+    except UnicodeError:
+        pass
+    raise BadRequest(f"Enter {name[:100]!r} in its ASCII form, which contains `xn--`.")
+
+
 def bucket_name(domain: str, root_domain: str | None) -> str:
     """Return the global bucket name for a domain: the part before the root domain, or all of it."""
     if root_domain:

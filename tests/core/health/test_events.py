@@ -26,7 +26,7 @@ from garage_lite.core.health.events import (
     still_open,
     trim_log,
 )
-from garage_lite.web.admin.health.messages import sentence_of
+from garage_lite.web.admin.handlers.event_messages import sentence_of
 
 GOOD = DiskStatus("/data", 50, 100)
 

@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.health.conditions import ConditionKind, DiskStatus, Observations, conditions
 from garage_lite.core.health.notices import NodeProgress, NoticeKind, notices
-from garage_lite.web.admin.health.messages import notice_text
+from garage_lite.web.admin.handlers.event_messages import notice_text
 from garage_lite.web.i18n import LANGUAGES
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.web.admin.handlers.https.addresses import parse_endpoint
+from garage_lite.web.admin.handlers.addresses import parse_endpoint
 from garage_lite.web.admin.protocol.errors import AdminError
 
 

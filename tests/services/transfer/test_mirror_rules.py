@@ -15,7 +15,7 @@ from garage_lite.services.transfer.mirror import bandwidth
 from garage_lite.services.transfer.mirror.bandwidth import Pacer, normal_bandwidth
 from garage_lite.services.transfer.mirror.destination import part_spans
 from garage_lite.services.transfer.mirror.record import Record, Run, Settings
-from garage_lite.web.admin.health.messages import message_of
+from garage_lite.web.admin.handlers.event_messages import message_of
 
 MINUTE = 60_000
 HOUR = 60 * MINUTE

@@ -39,6 +39,7 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.registry import Workers
+from garage_lite.services.operations import OPERATIONS
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
@@ -152,6 +153,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         workers=workers,
         bucket_jobs=BucketJobs(for_jobs, workers.runner),
         cluster=Cluster.without_peers(HERE),
+        operations=OPERATIONS,
         access=TokenAuthorizer(
             AdminTokens(tables, catalog, PasswordHasher(storage.budget), disk.clock, entropy),
             disk.clock,

@@ -12,8 +12,9 @@ from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.web.admin import operations
+from garage_lite.web.admin.handlers.node import SNAPSHOT_SECONDS
 from garage_lite.web.admin.operations import bound_operations, call
+from garage_lite.web.admin.protocol.operation import PEER_SECONDS
 from tests.core.cluster.direct_peers import Neighbourhood
 from tests.core.layout.build import GB, node
 from tests.core.net.unchecked_cluster import unchecked_cluster
@@ -116,5 +117,5 @@ async def test_a_variable_is_set_everywhere(lone: Lone) -> None:
 
 def test_limits_are_nested() -> None:
     """The client's timeout must be longer than the node's timeout for its peers."""
-    assert operations.PEER_SECONDS < cli_context.CALL_SECONDS
-    assert operations.SNAPSHOT_SECONDS < maintenance.SNAPSHOT_SECONDS
+    assert PEER_SECONDS < cli_context.CALL_SECONDS
+    assert SNAPSHOT_SECONDS < maintenance.SNAPSHOT_SECONDS

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
+from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.legacy_paths import _PATHS, find_legacy_path
-from garage_lite.web.admin.operations import OPERATIONS
 from garage_lite.web.admin.service import metric_label
 from tests.web.admin.listener import Port, port
 
@@ -101,4 +101,4 @@ async def test_version_0_shows_secrets(port: Port) -> None:
     ],
 )
 def test_requests_are_counted_by_garages_names(method: str, target: str, name: str) -> None:
-    assert metric_label(make_mocked_request(method, target)) == name
+    assert metric_label(make_mocked_request(method, target), OPERATIONS) == name

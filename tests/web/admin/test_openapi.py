@@ -13,9 +13,10 @@ import pytest
 from blake3 import blake3
 
 from garage_lite import __version__
+from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
-from garage_lite.web.admin.operations import OPERATIONS, BodyForm
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.operation import Body
 from tests.core.layout.build import GB
 from tests.notifications.receiver import receiver
 from tests.web.admin.checked_calls import CHECKER, Answers, of
@@ -68,7 +69,7 @@ def test_every_operation_is_described_and_garages_are_there() -> None:
         assert method == wanted.method.lower()
         fields = [field["name"] for field in of(name).get("parameters", ())]
         assert fields == list(wanted.query)
-        assert ("requestBody" in of(name)) == (wanted.body is not BodyForm.NONE), name
+        assert ("requestBody" in of(name)) == (wanted.body is not Body.NONE), name
         assert of(name)["operationId"] == name and of(name)["summary"] and of(name)["tags"]
         response = json.dumps(of(name)["responses"]["200"])
         assert (f"MultiResponse_Local{name}Response" in response) == wanted.per_node, name
@@ -105,7 +106,7 @@ async def test_the_node_serves_it_to_anybody(port: Port) -> None:
         assert headers["Access-Control-Allow-Origin"] == "*"
 
 
-@pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is BodyForm.WHOLE])
+@pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is Body.WHOLE])
 async def test_members_that_are_described_are_read(lone: Lone, name: str) -> None:
     example = CHECKER.example(body_schema(name))
     await _not_unknown(lone, name, example)
@@ -113,7 +114,7 @@ async def test_members_that_are_described_are_read(lone: Lone, name: str) -> Non
     await _not_unknown(lone, name, dict.fromkeys(example))
 
 
-@pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is BodyForm.MEMBER])
+@pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is Body.MEMBER])
 async def test_members_of_bodies_that_are_described_are_read(lone: Lone, name: str) -> None:
     body = CHECKER.example(body_schema(name))
     for members in (body, dict.fromkeys(body) if isinstance(body, dict) else body):

@@ -13,7 +13,6 @@ from garage_lite.core.store.share_links import (
     token_text,
     valid_links,
 )
-from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.http.middleware import request_line
 from tests.core.layout.build import node
 
@@ -21,7 +20,7 @@ DAY = 86_400_000
 
 
 def links_of(lone, number):
-    return ShareLinks(cluster_settings(lone.context), lone.context.catalog, node(number))
+    return ShareLinks(lone.context.settings, lone.context.catalog, node(number))
 
 
 def link_to(bucket, number, key="k", expires_ms=DAY):
@@ -38,7 +37,7 @@ async def test_a_revocation_holds_whatever_the_creator_writes_later(lone):
     await links_of(lone, 1).add(second, 0)
     await links_of(lone, 2).clean_up([node(1), node(2)], 0)
     assert valid_links(catalog, 0) == [second]
-    await cluster_settings(lone.context).set(name, before)
+    await lone.context.settings.set(name, before)
     assert find_link(catalog, first.token, 0) is None
 
 
@@ -65,7 +64,7 @@ async def test_a_full_list_has_room_again_after_a_revocation(lone, key_bytes, mo
     bucket, links = await lone.bucket(), links_of(lone, 1)
     made = [link_to(bucket, number, "k" * key_bytes, 2**41) for number in range(most + 1)]
     stored = {"links": list(map(list, made[: most - 1])), "revoked": []}
-    await cluster_settings(lone.context).set(f"links:{node(1).hex()[:16]}", stored)
+    await lone.context.settings.set(f"links:{node(1).hex()[:16]}", stored)
     await links.add(made[-2], 0)
     with pytest.raises(TooManyLinks):
         await links.add(made[-1], 0)

@@ -19,7 +19,7 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.versions import emptying, scan
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.table.schema import Update
-from garage_lite.web.admin.handlers.versions import operations
+from garage_lite.web.admin.handlers import versioning as operations
 from tests.web.admin.versioned_bucket import Versioned
 
 READ = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}

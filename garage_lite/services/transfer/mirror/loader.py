@@ -60,6 +60,15 @@ class MirrorLoader:
         """Like `get`, but return None if the node has no mirrors."""
         return await self.get() if self.error else self.loaded
 
+    def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]:
+        """Return each mirror's last success in seconds since 1970, its lag and its failed runs."""
+        mirrors = {} if self.loaded is None else self.loaded.by_name
+        records = {name: each.record for name, each in mirrors.items()}
+        return {
+            name: ((each.good_ms or 0) // 1000, each.lag_s(now_ms), each.failed_runs)
+            for name, each in records.items()
+        }
+
     def behind(self) -> list[tuple[str, str]]:
         """Return the name of each mirror that is behind, and the reason."""
         if self.loaded is not None:

@@ -1,23 +1,34 @@
 """The implementations of the Admin API operations. They receive and return JSON values and must not
 know how a request arrived.
 
-    cluster         cluster status and health
-    statistics      stored totals and free space
-    layout          staging, previewing and applying layouts
-    peers           connecting, inviting, admitting and removing nodes
-    node            node information, snapshots and repairs
-    backups         the schedule and the state of backups
-    workers         background workers and their variables
-    durability      what a layout survives, and warnings about its zone names
-    access/         a bucket's policy, public access block and object ACLs
-    blocks          resync errors, block references and purging
-    objects         inspection of one object
-    buckets         buckets, aliases and permissions
-    bucket_config   CORS, lifecycle and website configuration as JSON
-    protection/     Object Lock, vaults and keys that are limited to a prefix
-    versions/       versioning, the space of old versions, and emptying a bucket
-    encryption      default encryption of buckets
-    https/          the domain and its certificates
-    access_keys     S3 access keys
-    tokens          admin tokens
+    cluster           cluster status and health
+    statistics        stored totals and free space
+    layout            staging, previewing and applying layouts
+    durability        what a layout survives, and warnings about its zone names
+    peers             connecting, inviting, admitting and removing nodes
+    network           reachability test and router port mapping
+    addresses         the public addresses, and the address of the owner's own proxy
+    node              node information, snapshots and repairs
+    workers           background workers and their variables
+    blocks            resync errors, block references and purging
+    health            health, past events and current problems
+    health_reports    each node's own report, and the cluster's state derived from them
+    health_probes     collects the node's current state for core/health
+    event_log         stores events in the cluster settings
+    event_messages    events as translated text
+    losses            listing and accepting losses
+    recovery_kits     creation and status of recovery kits
+    cluster_keys      status, rotation and import of the cluster keys
+    buckets           buckets, aliases and permissions
+    bucket_config     CORS, lifecycle and website configuration as JSON
+    bucket_access     a bucket's policy, public access block and object ACLs
+    bucket_encryption default encryption of buckets
+    bucket_restore    restoring a bucket to an earlier time, and purging later writes
+    object_lock       a bucket's Object Lock and maximum retention
+    presets           vaults, and keys that are limited to a prefix
+    versioning        versioning, the space of old versions, and emptying a bucket
+    cursors           positions in a listing of versions, as text
+    objects           inspection of one object
+    access_keys       S3 access keys
+    tokens            admin tokens
 """

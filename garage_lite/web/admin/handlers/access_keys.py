@@ -24,6 +24,7 @@ from garage_lite.web.admin.protocol.fields import (
     format_optional_date,
     parse_date_ms,
 )
+from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 LIST_MAX: Final = 10_000
 """Default limit of a list request."""
@@ -40,6 +41,7 @@ class _Changes(NamedTuple):
     create_bucket: bool | None
 
 
+@reads("ListKeys", "offset", "limit")
 async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
     now_ms = context.clock.now_ms()
     return [
@@ -54,6 +56,7 @@ async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
     ]
 
 
+@reads("ListKeysInfo", "offset", "limit")
 async def list_keys_info(context: StoreContext, fields: AdminFields) -> Any:
     return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
 
@@ -66,6 +69,7 @@ def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
+@reads("GetKeyInfo", "id", "search", "showSecretKey")
 async def get_key(context: StoreContext, fields: AdminFields) -> Any:
     key_id, search = fields.optional_text("id"), fields.optional_text("search")
     show_secret = fields.query_flag("showSecretKey")
@@ -76,6 +80,7 @@ async def get_key(context: StoreContext, fields: AdminFields) -> Any:
     return key_json(context, key, show_secret=show_secret)
 
 
+@changes("CreateKey", password=False)
 async def create_key(context: StoreContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     fields.end()
@@ -86,6 +91,7 @@ async def create_key(context: StoreContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key.id), show_secret=True)
 
 
+@changes("ImportKey", password=False)
 async def import_key(context: StoreContext, fields: AdminFields) -> Any:
     key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
     name = fields.optional_text("name")
@@ -97,6 +103,9 @@ async def import_key(context: StoreContext, fields: AdminFields) -> Any:
     return shown
 
 
+@changes(
+    "UpdateKey", "id", password=False, audit_id="accessKeyId", audit_variant=only_field("name")
+)
 async def update_key(context: StoreContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     changes = fields.inner("body", _changes) or _Changes(None, False, None, None)
@@ -110,6 +119,7 @@ async def update_key(context: StoreContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key.id))
 
 
+@changes("DeleteKey", "id", body=Body.NONE, password=False, audit_id="accessKeyId")
 async def delete_key(context: StoreContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     fields.end()

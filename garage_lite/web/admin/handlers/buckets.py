@@ -24,6 +24,7 @@ from garage_lite.web.admin.handlers.access_keys import (
     permissions_json,
     read_permissions,
 )
+from garage_lite.web.admin.handlers.addresses import public_site_url
 from garage_lite.web.admin.handlers.bucket_config import (
     cors_json,
     lifecycle_json,
@@ -33,15 +34,16 @@ from garage_lite.web.admin.handlers.bucket_config import (
     read_website,
     website_json,
 )
-from garage_lite.web.admin.handlers.https.addresses import public_site_url
 from garage_lite.web.admin.protocol.context import AdminContext, StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
+@reads("ListBuckets", "offset", "limit")
 async def list_buckets(context: StoreContext, fields: AdminFields) -> Any:
     return [
         {
@@ -56,6 +58,7 @@ async def list_buckets(context: StoreContext, fields: AdminFields) -> Any:
     ]
 
 
+@reads("ListBucketsInfo", "offset", "limit")
 async def list_buckets_info(context: StoreContext, fields: AdminFields) -> Any:
     shown = []
     for bucket in _page(context, fields, INFO_LIST_MAX):
@@ -73,6 +76,7 @@ def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
+@reads("GetBucketInfo", "id", "globalAlias", "search")
 async def get_bucket(context: StoreContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
@@ -90,6 +94,7 @@ async def get_bucket(context: StoreContext, fields: AdminFields) -> Any:
     return await bucket_json(context, found)
 
 
+@changes("CreateBucket", password=False)
 async def create_bucket(context: StoreContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
@@ -105,6 +110,13 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     return LocalAlias(key_id, name, fields.inner("allow", read_permissions) or Permission.NONE)
 
 
+@changes(
+    "UpdateBucket",
+    "id",
+    password=False,
+    audit_id="bucketId",
+    audit_variant=only_field("websiteAccess", "quotas", "corsRules", "lifecycleRules"),
+)
 async def update_bucket(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     settings = fields.inner("body", partial(_settings, bucket)) or {}
@@ -133,12 +145,14 @@ def _quotas(fields: AdminFields) -> list[int | None]:
     return [fields.optional_number("maxSize"), fields.optional_number("maxObjects")]
 
 
+@changes("DeleteBucket", "id", body=Body.NONE, password=False, audit_id="bucketId")
 async def delete_bucket(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     fields.end()
     await context.buckets.delete(bucket.id)
 
 
+@changes("CleanupIncompleteUploads", password=False)
 async def cleanup_incomplete_uploads(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     older_than_ms = fields.number("olderThanSecs") * 1000
@@ -149,12 +163,14 @@ async def cleanup_incomplete_uploads(context: StoreContext, fields: AdminFields)
     return {"uploadsDeleted": count}
 
 
+@changes("AllowBucketKey", password=False)
 async def allow_key(context: StoreContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
+@changes("DenyBucketKey", password=False)
 async def deny_key(context: StoreContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.deny(bucket, key_id, permissions)
@@ -173,6 +189,7 @@ def _permission_change(
     return bucket.id, existing_key(context, key_id).id, permissions
 
 
+@changes("AddBucketAlias", password=False)
 async def add_alias(context: StoreContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
@@ -182,6 +199,7 @@ async def add_alias(context: StoreContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
+@changes("RemoveBucketAlias", password=False)
 async def remove_alias(context: StoreContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:

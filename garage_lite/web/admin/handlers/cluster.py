@@ -11,8 +11,10 @@ from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.web.admin.handlers.layout import role_json
+from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import reads
 
 _NAME_CHARS_MAX: Final = 253
 _DETAILS: Final = frozenset(
@@ -116,6 +118,7 @@ def reports_no_space(context: AdminContext, node: NodeId) -> bool | None:
     return None
 
 
+@reads("GetClusterStatus", "details", refresh=False, token=TokenCheck.CACHED)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Return the status of all nodes.
 

@@ -24,6 +24,7 @@ from garage_lite.web.admin.handlers.durability import (
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 log = logging.getLogger(__name__)
 
@@ -121,6 +122,7 @@ def _percent(part: int, whole: int) -> str:
     return f"{100 * part / whole if whole else 0:.1f}"
 
 
+@reads("GetClusterLayout", "details", refresh=False)
 async def get_layout(context: AdminContext, fields: AdminFields) -> Any:
     """Return the layout. Only with `details` does it have fields that Garage does not."""
     details = fields.query_flag("details")
@@ -140,6 +142,7 @@ def _warning_lines(history: LayoutHistory) -> list[str]:
     return [f"WARNING: {zone_warning_text(each)}" for each in zone_warnings(history.current)]
 
 
+@reads("GetClusterLayoutHistory", refresh=False)
 async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     history = context.layout.history
@@ -175,6 +178,7 @@ async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
+@changes("UpdateClusterLayout", password=False, refresh=False)
 async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     changes = dict(_role_change(change) for change in fields.optional_list("roles") or [])
     redundancy = fields.inner("parameters", _zone_redundancy)
@@ -187,6 +191,7 @@ async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     return layout_json(context.layout.history)
 
 
+@reads("PreviewClusterLayoutChanges", "details", post=Body.NONE, refresh=False)
 async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
     details = fields.query_flag("details")
     fields.end()
@@ -201,6 +206,7 @@ async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
+@changes("ApplyClusterLayout", password=True, refresh=False)
 async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     version = fields.number("version")
     fields.end()
@@ -213,6 +219,7 @@ async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
+@changes("ClusterLayoutSkipDeadNodes", password=True, refresh=False)
 async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     version, allow = fields.number("version"), fields.flag("allowMissingData")
     fields.end()
@@ -223,6 +230,7 @@ async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
+@changes("RevertClusterLayout", body=Body.NONE, password=False, refresh=False)
 async def revert_layout(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     await context.layout.revert()

@@ -20,18 +20,24 @@ from garage_lite.core.workers.table.repair import (
     VersionRepair,
 )
 from garage_lite.units import format_size
+from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.handlers.cluster import draining, partitions_json, storage_limit_json
-from garage_lite.web.admin.handlers.https.addresses import public_s3_url
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
+COMPACT_SECONDS: Final = 6 * 3600.0
+"""Long enough to rewrite all metadata on a small board."""
+SNAPSHOT_SECONDS: Final = 1800.0
+"""Long enough for a full copy, which is needed if snapshots are stored on another disk."""
 DB_ENGINE: Final = "metalog (Garage Lite's own log-structured store)"
 _COUNT_SECONDS: Final = 3.0
 """How long a new storage limit waits for the first count, so that a small node reports its size."""
 
 
+@reads("GetNodeInfo", "node", refresh=False)
 async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     facts = context.facts
@@ -60,6 +66,7 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     return shown | partitions_json(context)
 
 
+@changes("SetNodeStorageLimit", "node", password=False, refresh=False)
 async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
     limit = fields.optional_number("limit")
     fields.end()
@@ -68,6 +75,7 @@ async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
     return storage_limit_json(context)
 
 
+@reads("GetNodeStatistics", "node", refresh=False)
 async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
@@ -139,6 +147,14 @@ def _times(median_us: int, high_us: int) -> str:
     return f"{median_us / 1000:.1f} ms, {high_us / 1000:.1f} ms"
 
 
+@changes(
+    "CreateMetadataSnapshot",
+    "node",
+    body=Body.NONE,
+    password=False,
+    refresh=False,
+    peer_seconds=SNAPSHOT_SECONDS,
+)
 async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     if context.layout.history.storage_nodes() == (context.facts.node,):
@@ -148,6 +164,14 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
+@changes(
+    "CompactMetadata",
+    "node",
+    body=Body.NONE,
+    password=False,
+    refresh=False,
+    peer_seconds=COMPACT_SECONDS,
+)
 async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     report = await context.metadata.compact()
@@ -159,6 +183,7 @@ async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
+@changes("LaunchRepairOperation", "node", password=False, refresh=False)
 async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.raw("repairType")
     fields.end()

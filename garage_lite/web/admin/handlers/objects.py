@@ -17,6 +17,7 @@ from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import reads
 
 BLOCKS_MAX: Final = 10_000
 """Maximum number of blocks in one response, summed over all versions."""
@@ -26,6 +27,7 @@ VERSIONS_MAX: Final = 1000
 """Maximum number of versions shown (the newest ones), and of uploads."""
 
 
+@reads("InspectObject", "bucketId", "key")
 async def inspect_object(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = fields.text("key")

@@ -17,12 +17,14 @@ from garage_lite.core.wire.pairing.invitation import encode, invitation_id, netw
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
 INVITATION_SECONDS: Final = 24 * 3600
 
 
+@changes("ConnectClusterNodes", body=Body.LIST, password=False, refresh=False)
 async def connect_nodes(context: AdminContext, fields: AdminFields) -> Any:
     """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
     texts = fields.texts("nodes")
@@ -45,6 +47,7 @@ async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
     return {"success": True, "error": None}
 
 
+@changes("InviteClusterNode", password=False, refresh=False)
 async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
     """Create a join string for one new node."""
     seconds = fields.optional_number("expiresInSecs")
@@ -67,6 +70,7 @@ def cluster_name(context: AdminContext) -> str:
     return ""
 
 
+@reads("ListClusterInvitations", refresh=False)
 async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
     """List this node's valid invitations, ordered by expiration."""
     fields.end()
@@ -74,6 +78,7 @@ async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
     return [_invitation_json(each) for each in found]
 
 
+@changes("RevokeClusterInvitation", password=False, refresh=False)
 async def revoke_invitation(context: AdminContext, fields: AdminFields) -> Any:
     """Revoke the invitation with the given id prefix, and return it."""
     prefix = fields.text("id")
@@ -89,6 +94,7 @@ def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
     }
 
 
+@changes("AdmitClusterNode", password=False, refresh=False, audit_id="node")
 async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     """Admit a node by its public key, even if it was removed earlier."""
     node = _node(fields.text("id"))
@@ -96,6 +102,7 @@ async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     await _mesh(context).admission.admit(node)
 
 
+@changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
 async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
     """Ban a node's key from the cluster until it is admitted again."""
     node = _node(fields.text("id"))

@@ -15,6 +15,7 @@ from garage_lite.web.admin.handlers.cluster import nodes_json
 from garage_lite.web.admin.handlers.layout import align_columns
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import reads
 
 _COUNTED_BUCKETS_MAX: Final = 1000
 """From this many buckets on, the totals are omitted as in Garage, because each bucket costs a
@@ -37,6 +38,7 @@ class _FreeSpace(NamedTuple):
     lower."""
 
 
+@reads("GetClusterStatistics")
 async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     totals = await stored_totals(context)

@@ -8,6 +8,7 @@ from typing import Any, Final
 from garage_lite.core.errors import NoSuchAdminToken
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.admin_tokens import TokenChange
+from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import (
@@ -16,6 +17,7 @@ from garage_lite.web.admin.protocol.fields import (
     format_optional_date,
     parse_date_ms,
 )
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256
@@ -24,12 +26,14 @@ SCOPE_CHARS_MAX: Final = 128
 them."""
 
 
+@reads("ListAdminTokens")
 async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     configured = [_configured_json(*each) for each in context.access.configured.items()]
     return configured + [_token_json(context, each) for each in context.catalog.admin_tokens()]
 
 
+@reads("GetAdminTokenInfo", "id", "search")
 async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id, search = fields.optional_text("id"), fields.optional_text("search")
     fields.end()
@@ -40,6 +44,7 @@ async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, context.access.tokens.find(search or ""))
 
 
+@reads("GetCurrentAdminTokenInfo", token=TokenCheck.ANY, bearer_member="admin_token")
 async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     """Describe the token that the request was made with."""
     text = fields.text("admin_token")
@@ -53,6 +58,7 @@ async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, token)
 
 
+@changes("CreateAdminToken", password=True)
 async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     change = _change(fields)
     fields.end()
@@ -63,6 +69,7 @@ async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     return {"secretToken": text, **_token_json(context, token)}
 
 
+@changes("UpdateAdminToken", "id", password=True, audit_id="tokenId")
 async def update_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     change = fields.inner("body", _change) or TokenChange()
@@ -71,6 +78,7 @@ async def update_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, _existing(context, token_id))
 
 
+@changes("DeleteAdminToken", "id", body=Body.NONE, password=False, audit_id="tokenId")
 async def delete_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     fields.end()

@@ -1,5 +1,6 @@
 """The parts that all Admin API operations share. This package must not depend on an HTTP library.
 
+operation    the declaration of an operation
 context      the node's services, as the operations see them
 fields       parsing of JSON request fields, and timestamps
 errors       error codes and HTTP statuses

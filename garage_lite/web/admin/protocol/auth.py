@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Awaitable, Callable, Sequence
+from enum import Enum, auto
 from hashlib import sha256
 from typing import Final
 
@@ -22,19 +23,23 @@ from garage_lite.web.admin.protocol.rate_limit import TokenRateLimiter
 
 METRICS: Final = "Metrics"
 """The scope that grants access to /metrics."""
-OWN_TOKEN: Final = "GetCurrentAdminTokenInfo"
-"""The operation that every valid token may call, regardless of its scope."""
-ALLOWED_WITHOUT_QUORUM: Final = frozenset(
-    {METRICS, OWN_TOKEN, "GetClusterHealth", "GetClusterStatus"}
-)
-"""Operations that reveal no secrets and are needed most during an outage. For these, the node falls
-back to its local copy of the token. All others require confirmation that the token has not been
-deleted."""
 
 _BEARER: Final = "Bearer "
 _ADMIN_TOKEN: Final = "admin_token"
 _METRICS_TOKEN: Final = "metrics_token"
 _SCOPES: Final = {_ADMIN_TOKEN: "*", _METRICS_TOKEN: METRICS}
+
+
+class TokenCheck(Enum):
+    """What an operation requires of a token."""
+
+    CONFIRMED = auto()
+    """Its scope includes the operation, and the other nodes confirm that it was not deleted."""
+    CACHED = auto()
+    """Without a quorum, this node's copy of the token is enough. This is for operations that reveal
+    no secrets and are needed most during an outage."""
+    ANY = auto()
+    """Like CACHED, but any scope is enough."""
 
 
 class TokenAuthorizer:
@@ -76,20 +81,22 @@ class TokenAuthorizer:
                     found = name
         return found
 
-    async def check(self, headers: Sequence[str], operation: str, address: str | None) -> str:
+    async def check(
+        self, headers: Sequence[str], operation: str, need: TokenCheck, address: str | None
+    ) -> str:
         """Return the bearer token in the Authorization `headers` if it grants `operation`.
 
         `address` is the client's address. Raises AdminError.
         """
         text = _bearer(headers)
         try:
-            return await self._check(text, operation, address)
+            return await self._check(text, operation, need, address)
         except GarageLiteError as error:
             raise as_admin_error(error) from error
 
-    async def _check(self, text: str, operation: str, address: str | None) -> str:
+    async def _check(self, text: str, operation: str, need: TokenCheck, address: str | None) -> str:
         if "." in text:
-            await self._refresh_tokens(self.tokens.ensure_fresh, operation)
+            await self._refresh_tokens(self.tokens.ensure_fresh, need)
         token = self.tokens.verify_cached(text)
         if token is None:
             now_s = self._clock.monotonic_us() / 1e6
@@ -98,28 +105,28 @@ class TokenAuthorizer:
                     "TooManyRequests", "Too many attempts with an invalid token. Try again later."
                 )
             name = self.configured_name(text)
-            if name is not None and _SCOPES[name] in ("*", operation):
+            if name is not None and (_SCOPES[name] in ("*", operation) or need is TokenCheck.ANY):
                 return text
-            if name is not None and operation == OWN_TOKEN:
-                return text
-            await self._refresh_tokens(lambda: self.tokens.fetch_if_unknown(text), operation)
+            await self._refresh_tokens(lambda: self.tokens.fetch_if_unknown(text), need)
             token = await self.tokens.verify(text)
             if token is None:
                 self._rate_limiter.failed(address, now_s)
                 raise AdminError("AccessDenied", "Invalid bearer token")
-        if operation != OWN_TOKEN and not token.allows(operation):
+        if need is not TokenCheck.ANY and not token.allows(operation):
             raise AdminError(
                 "AccessDenied", f"The scope of this token does not include {operation[:100]}"
             )
         return text
 
-    async def _refresh_tokens(self, refresh: Callable[[], Awaitable[None]], operation: str) -> None:
-        """Refresh the tokens from the other nodes. Raises Unavailable if that fails and `operation`
+    async def _refresh_tokens(
+        self, refresh: Callable[[], Awaitable[None]], need: TokenCheck
+    ) -> None:
+        """Refresh the tokens from the other nodes. Raises Unavailable if that fails and `need`
         requires it."""
         try:
             await refresh()
         except Unavailable:
-            if operation not in ALLOWED_WITHOUT_QUORUM:
+            if need is TokenCheck.CONFIRMED:
                 raise
 
 

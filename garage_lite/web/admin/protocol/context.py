@@ -4,16 +4,16 @@ node.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.backups import BackupRecord, Progress, Verification
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -24,12 +24,14 @@ from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.workers.bucket_jobs import BucketJobs
 from garage_lite.core.workers.registry import Workers
-from garage_lite.services.certificates.feature import HttpsFeature
-from garage_lite.services.transfer.importing.loader import ImportLoader
-from garage_lite.services.transfer.mirror.loader import MirrorLoader
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.operation import AdminOperation
+
+T = TypeVar("T")
 
 
 class DiskSpace(NamedTuple):
@@ -65,16 +67,34 @@ class NodeFacts:
     site_secure: bool = False
 
 
+class ServiceKey(Generic[T]):
+    """Identifies a service and its type. The service's operations declare it."""
+
+
+class Services:
+    """The services of a node. They lie above `web`, so the context cannot name their types."""
+
+    def __init__(self) -> None:
+        self._by_key: dict[ServiceKey[Any], Any] = {}
+
+    def add(self, key: ServiceKey[T], service: T) -> None:
+        self._by_key[key] = service
+
+    def find(self, key: ServiceKey[T]) -> T | None:
+        return self._by_key.get(key)
+
+    def require(self, key: ServiceKey[T]) -> T:
+        """Raises AdminError if the node does not run as a process, and so has no services."""
+        if (service := self.find(key)) is None:
+            raise AdminError("NotImplemented", "This service is not available on this node.")
+        return service
+
+
 class Backups(Protocol):
-    """The node's backups, as `services/backup/service.py` documents them."""
+    """What the console and the health check use of `services/backup/service.py`."""
 
     record: BackupRecord
-    progress: Progress | None
-    verification: Verification | None
     directories: list[str]
-
-    @property
-    def is_running(self) -> bool: ...
 
     @property
     def refusal(self) -> str | None: ...
@@ -83,9 +103,27 @@ class Backups(Protocol):
 
     async def clear_schedule(self) -> None: ...
 
-    def run_now(self) -> None: ...
 
-    def verify_now(self) -> None: ...
+class Domain(Protocol):
+    """What the console and the health check use of `services/certificates/feature.py`."""
+
+    def s3_url(self) -> str | None: ...
+
+    def site_url(self, alias: str) -> str | None: ...
+
+    def console_url(self) -> str | None: ...
+
+    def websites(self) -> list[dict[str, str | None]] | None: ...
+
+    def problems(self) -> tuple[tuple[str, str], ...]: ...
+
+
+class MirrorStates(Protocol):
+    """What the health check and the metrics use of `services/transfer/mirror/loader.py`."""
+
+    def behind(self) -> list[tuple[str, str]]: ...
+
+    def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +136,10 @@ class StoreContext:
     keys: AccessKeys
     uploads: Uploads
     storage: Storage
+
+    @property
+    def settings(self) -> SharedSettings:
+        return SharedSettings(self.storage.tables, self.catalog)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +158,8 @@ class AdminContext(StoreContext):
     cluster: Cluster
     access: TokenAuthorizer
     """Authorizes HTTP requests."""
+    operations: Mapping[str, AdminOperation]
+    services: Services = field(default_factory=Services)
     mesh: Mesh | None = None
     """The peers and their state, or None if the node does not listen for peers."""
     metrics_text: Callable[[], str] | None = None
@@ -129,13 +173,10 @@ class AdminContext(StoreContext):
     config_text: Callable[[], str] = str
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
-    https: HttpsFeature | None = None
-    """The domain and its certificates. None if the node does not run as a process."""
+    https: Domain | None = None
+    """None if the node does not run as a process, as are `backups` and `mirrors`."""
     backups: Backups | None = None
-    """None if the node does not run as a process."""
-    imports: ImportLoader | None = None
-    """None if the node does not run as a process."""
-    mirrors: MirrorLoader | None = None
+    mirrors: MirrorStates | None = None
 
     @property
     def up(self) -> frozenset[NodeId]:

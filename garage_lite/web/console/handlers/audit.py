@@ -17,7 +17,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
-from garage_lite.web.admin.health.probes import display_name
+from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.console.auth.audit import is_audited
 from garage_lite.web.console.state.context import RequestContext, Route, as_json

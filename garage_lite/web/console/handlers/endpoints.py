@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from garage_lite.web.admin.handlers.https.addresses import public_s3_url
+from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
@@ -44,13 +44,7 @@ async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     of a website is null until it works.
     """
     facts, https = ctx.node.admin.facts, ctx.node.admin.https
-    service = None if https is None else https.service
-    public = None
-    if service is not None and service.settings is not None:
-        public = [
-            {"alias": alias, "host": host, "url": service.url(host)}
-            for alias, host in service.websites()
-        ]
+    public = None if https is None else https.websites()
     here = None
     if facts.site_port is not None:
         here = _url_on_request_host(ctx, facts.site_port, facts.site_secure)

@@ -20,7 +20,7 @@ from garage_lite import __version__
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.wire.pairing.protocol import seal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
-from garage_lite.web.admin.health.probes import display_name
+from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json

@@ -25,7 +25,6 @@ from garage_lite.core.store.share_links import (
     valid_links,
 )
 from garage_lite.core.wire.features import Feature
-from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
@@ -93,7 +92,7 @@ async def revoke_link(ctx: RequestContext) -> web.StreamResponse:
 
 def _links(ctx: RequestContext) -> ShareLinks:
     admin = ctx.node.admin
-    return ShareLinks(cluster_settings(admin), admin.catalog, admin.facts.node)
+    return ShareLinks(admin.settings, admin.catalog, admin.facts.node)
 
 
 def _link_json(ctx: RequestContext, link: ShareLink) -> dict[str, Any]:

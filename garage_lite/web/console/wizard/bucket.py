@@ -8,7 +8,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.text.normalize import plain
-from garage_lite.web.admin.handlers.protection.presets import VAULT_DAYS
+from garage_lite.web.admin.handlers.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route

@@ -9,14 +9,14 @@ from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.admin.handlers.access_keys import existing_key
+from garage_lite.web.admin.handlers.addresses import public_s3_url, public_site_url
 from garage_lite.web.admin.handlers.durability import (
     durability_json,
     durability_text,
     zone_warning_text,
     zone_warnings,
 )
-from garage_lite.web.admin.handlers.https.addresses import public_s3_url, public_site_url
-from garage_lite.web.admin.health.reports import cluster_state
+from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine

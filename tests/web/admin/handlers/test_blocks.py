@@ -119,7 +119,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
                 workers=node.workers,
             )
             fields = AdminFields({"blockHashes": [named(lost).hex()]})
-            return await purge_blocks(cast(AdminContext, context), fields)
+            return await purge_blocks.run(cast(AdminContext, context), fields)
 
         await write(b"both", lost + shared)
         await write(b"shared", shared)

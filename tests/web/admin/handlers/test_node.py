@@ -12,7 +12,8 @@ import pytest
 from garage_lite.core.block.resync import ResyncEntry, entry_key
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.table.schema import Update
-from garage_lite.web.admin.operations import OPERATIONS, bound_operations, call
+from garage_lite.services.operations import OPERATIONS
+from garage_lite.web.admin.operations import bound_operations, call
 from tests.core.layout.build import GB, node
 from tests.web.admin.conftest import HERE, Lone, with_workers
 

@@ -10,7 +10,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, peer_json, status_for_peers
-from garage_lite.web.admin.health.probes import safety
+from garage_lite.web.admin.handlers.health_probes import safety
 from garage_lite.web.admin.openapi import document
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext

@@ -12,9 +12,9 @@ import pytest
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.health.events import Transition
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.web.admin.health.messages import AlertMessage
-from garage_lite.web.admin.health.monitor import HealthMonitor
-from garage_lite.web.admin.health.webhook import NotSent, Webhook, post
+from garage_lite.services.alerts.monitor import HealthMonitor
+from garage_lite.services.alerts.webhook import NotSent, Webhook, post
+from garage_lite.web.admin.handlers.event_messages import AlertMessage
 from tests.web.admin.conftest import Lone, lone
 from tests.web.admin.health.receivers import LETTER, full, mail_server, webhook
 

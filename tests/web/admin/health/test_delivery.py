@@ -9,11 +9,10 @@ from email.policy import default
 
 import pytest
 
-from garage_lite.web.admin.health.mail import mail
-from garage_lite.web.admin.health.messages import sample_message
-from garage_lite.web.admin.health.monitor import HealthMonitor
-from garage_lite.web.admin.health.outbox import AGE_MS_MAX
-from garage_lite.web.admin.health.webhook import (
+from garage_lite.services.alerts.mail import mail
+from garage_lite.services.alerts.monitor import HealthMonitor
+from garage_lite.services.alerts.outbox import AGE_MS_MAX
+from garage_lite.services.alerts.webhook import (
     Mail,
     MessageRejected,
     NotSent,
@@ -21,6 +20,7 @@ from garage_lite.web.admin.health.webhook import (
     Webhook,
     _body,
 )
+from garage_lite.web.admin.handlers.event_messages import sample_message
 from tests.web.admin.conftest import lone
 from tests.web.admin.health.receivers import LETTER, full, mail_server, webhook
 

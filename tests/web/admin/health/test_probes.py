@@ -14,7 +14,7 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.system import SystemClock
-from garage_lite.web.admin.health.probes import display_name, safety
+from garage_lite.web.admin.handlers.health_probes import display_name, safety
 from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes
 from tests.core.net.unchecked_cluster import unchecked_cluster

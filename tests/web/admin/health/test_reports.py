@@ -21,9 +21,9 @@ from garage_lite.core.ports import VolumeState
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.core.workers.block import presence
-from garage_lite.web.admin.health.events import FaultProbe
-from garage_lite.web.admin.health.messages import message_of
-from garage_lite.web.admin.health.monitor import HealthMonitor
+from garage_lite.services.alerts.monitor import HealthMonitor
+from garage_lite.web.admin.handlers.event_messages import message_of
+from garage_lite.web.admin.handlers.health import FaultProbe
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error

@@ -16,7 +16,7 @@ from typing import Any, Final
 import pytest
 
 from garage_lite.server.listeners import _publishing_status
-from garage_lite.web.admin.health.monitor import HealthMonitor
+from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from tests.core.net.mesh.mesh_world import nodes

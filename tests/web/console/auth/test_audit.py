@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import aiohttp
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.services.operations import OPERATIONS
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.web.admin.operations import OPERATIONS
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
 from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog, is_audited

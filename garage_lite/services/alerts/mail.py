@@ -1,0 +1,114 @@
+"""Sends alerts by email. It is imported on first use, to save the memory that the email libraries
+take.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import smtplib
+from base64 import b64encode
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from email.header import Header
+from email.message import EmailMessage
+from email.utils import formatdate, make_msgid
+
+from garage_lite.services.alerts.webhook import (
+    SEND_SECONDS,
+    Mail,
+    MessageRejected,
+    NotSent,
+    PartlySent,
+)
+from garage_lite.web.admin.handlers.event_messages import AlertMessage
+from garage_lite.web.http.tls import client_context
+
+
+async def mail(settings: Mail, message: AlertMessage) -> None:
+    """Send a message by email. Raises NotSent."""
+    email_message = EmailMessage()
+    # EmailMessage's own folding can lose a space between two encoded words.
+    email_message.set_raw("Subject", Header(message.title, header_name="Subject").encode())
+    email_message["From"] = settings.sender
+    email_message["To"] = ", ".join(settings.to)
+    email_message["Date"] = formatdate()
+    email_message["Message-ID"] = make_msgid(domain=settings.sender.rpartition("@")[2] or None)
+    email_message["Auto-Submitted"] = "auto-generated"
+    # Not every server accepts 8-bit text.
+    email_message.set_content(message.text, cte="quoted-printable")
+    host = settings.host
+    try:
+        refused = await asyncio.to_thread(_deliver, settings, email_message)
+    except smtplib.SMTPRecipientsRefused as error:
+        failure = _failure(min(code for code, _ in error.recipients.values()))
+        raise failure(f"{host} refused the message for {_listed(error.recipients)}.") from error
+    except smtplib.SMTPResponseException as error:
+        is_login = isinstance(error, smtplib.SMTPAuthenticationError)
+        what = "the username and password" if is_login else "the message"
+        reply = _reply_text(error.smtp_code, error.smtp_error)
+        raise _failure(error.smtp_code)(f"{host} did not accept {what} ({reply}).") from error
+    except (smtplib.SMTPNotSupportedError, ValueError) as error:
+        raise MessageRejected(f"The message can't be sent through {host}: {error}") from error
+    except OSError as error:
+        raise NotSent(f"The message could not be sent through {host}: {error}") from error
+    if refused:
+        raise PartlySent(
+            f"{host} refused the message for {_listed(refused)}. It accepted the other recipients."
+        )
+
+
+def _failure(code: int) -> type[NotSent]:
+    return MessageRejected if code >= 500 else NotSent
+
+
+def _listed(refused: Mapping[str, tuple[int, bytes]]) -> str:
+    return ", ".join(f"{address} ({_reply_text(*reply)})" for address, reply in refused.items())
+
+
+def _reply_text(code: int, text: bytes | str) -> str:
+    """Return a server's reply as one short, printable line."""
+    text = text if isinstance(text, str) else text.decode(errors="replace")
+    return f"{code} " + "".join(each if each.isprintable() else " " for each in text[:200])
+
+
+def _deliver(settings: Mail, email_message: EmailMessage) -> Mapping[str, tuple[int, bytes]]:
+    """Send the message, and return the server's reply for each recipient that it refused."""
+    if settings.security == "tls":
+        server: smtplib.SMTP = smtplib.SMTP_SSL(
+            settings.host, settings.port, timeout=SEND_SECONDS, context=client_context()
+        )
+    else:
+        server = smtplib.SMTP(settings.host, settings.port, timeout=SEND_SECONDS)
+    with closing(server):
+        if settings.security == "starttls":
+            server.starttls(context=client_context())
+        if settings.user:
+            _log_in(server, settings.user, settings.password)
+        refused = server.send_message(email_message)
+        with suppress(OSError):  # the server has accepted the message, so it must not be repeated
+            server.quit()
+        return refused
+
+
+def _log_in(server: smtplib.SMTP, user: str, password: str) -> None:
+    """Authenticate. smtplib can only send ASCII, but credentials are UTF-8 (RFC 4616)."""
+    if (user + password).isascii():
+        server.login(user, password)
+        return
+    server.ehlo_or_helo_if_needed()
+    offered = server.esmtp_features.get("auth", "").upper().split()
+    if "PLAIN" in offered:
+        code, reply = server.docmd("AUTH PLAIN", _base64(f"\0{user}\0{password}"))
+    elif "LOGIN" in offered:
+        code, reply = server.docmd("AUTH LOGIN")
+        for answer in (user, password):
+            if code == 334:
+                code, reply = server.docmd(_base64(answer))
+    else:
+        raise smtplib.SMTPNotSupportedError("it offers neither AUTH PLAIN nor AUTH LOGIN.")
+    if code != 235:
+        raise smtplib.SMTPAuthenticationError(code, reply)
+
+
+def _base64(text: str) -> str:
+    return b64encode(text.encode()).decode()

@@ -1,0 +1,112 @@
+"""The settings of the alert channels, and delivery to a webhook. See mail.py for email."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from garage_lite.core.errors import Unavailable
+from garage_lite.web.admin.handlers.event_messages import AlertMessage
+
+SEND_SECONDS: Final = 15.0
+_TEMPORARY_STATUSES: Final = (408, 425, 429)
+"""The statuses below 500 that invite a retry."""
+_GOOGLE_CHAT: Final = "chat.googleapis.com"
+
+
+class NotSent(Unavailable):
+    """The message could not be sent."""
+
+
+class MessageRejected(NotSent):
+    """The server refused the message, and would refuse it again."""
+
+
+class PartlySent(NotSent):
+    """The message reached only some of its recipients."""
+
+
+@dataclass(frozen=True, slots=True)
+class Webhook:
+    url: str = field(repr=False)
+    """The URL often contains a secret."""
+    plain: bool = False
+    """Send plain text, as ntfy expects, instead of the JSON that chat services expect."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mail:
+    host: str
+    port: int
+    security: str
+    """ "tls", "starttls" or "none"."""
+    sender: str
+    to: tuple[str, ...]
+    user: str = ""
+    password: str = field(default="", repr=False)
+
+
+async def post(webhook: Webhook, message: AlertMessage) -> None:
+    """Send a message to a webhook. Raises NotSent, whose message does not contain the URL."""
+    headers = {"Content-Type": "text/plain; charset=utf-8" if webhook.plain else "application/json"}
+    async with new_session() as session:
+        await post_body(session, webhook.url, _body(webhook, message), headers)
+
+
+def new_session() -> aiohttp.ClientSession:
+    """Return a session whose requests time out, and which keeps no cookies."""
+    timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
+    return aiohttp.ClientSession(timeout=timeout, cookie_jar=aiohttp.DummyCookieJar())
+
+
+async def post_body(
+    session: aiohttp.ClientSession, url: str, body: bytes, headers: Mapping[str, str]
+) -> None:
+    """Post `body` without following redirects. Raises NotSent unless the status is 2xx."""
+    try:
+        async with session.post(url, data=body, headers=headers, allow_redirects=False) as response:
+            status = response.status
+    except TimeoutError as error:
+        raise NotSent(f"{_host(url)} did not respond in time.") from error
+    except (aiohttp.ClientError, ValueError) as error:
+        raise NotSent(f"{_host(url)} can't be reached: {_describe_error(error)}.") from error
+    if not 200 <= status < 300:
+        failure = NotSent if status >= 500 or status in _TEMPORARY_STATUSES else MessageRejected
+        raise failure(f"{_host(url)} responded with HTTP status {status}.")
+
+
+def _body(webhook: Webhook, message: AlertMessage) -> bytes:
+    text = message.labelled_text
+    if webhook.plain:
+        return f"{text}\n".encode()
+    if _host(webhook.url).removesuffix(".") == _GOOGLE_CHAT:  # it rejects unknown fields
+        return json.dumps({"text": text}).encode()
+    # Each other chat service reads one of these fields and ignores the others.
+    return json.dumps({"text": text, "content": text, "event": message.event}).encode()
+
+
+def _describe_error(error: Exception) -> str:
+    """Describe a connection error for the node's owner."""
+    match error:
+        case aiohttp.ClientConnectorDNSError():
+            return "the host name was not found"
+        case aiohttp.ClientConnectorCertificateError() | aiohttp.ClientSSLError():
+            return "its certificate is not valid"
+        case aiohttp.ClientConnectorError():
+            refused = isinstance(error.os_error, ConnectionRefusedError)
+            return "the connection was refused" if refused else "the connection failed"
+        case aiohttp.InvalidURL() | ValueError():
+            return "the address is not valid"
+    return "it sent no valid HTTP response"
+
+
+def _host(url: str) -> str:
+    try:
+        return urlsplit(url).hostname or "the webhook"
+    except ValueError:
+        return "the webhook"

@@ -1,0 +1,40 @@
+"""Posts event notifications to their targets."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import aiohttp
+
+from garage_lite.core.model.notifications.events import Event, event_message, trial_message
+from garage_lite.core.workers.notifications import EventDelivery
+from garage_lite.services.alerts.webhook import new_session, post_body
+from garage_lite.web.admin.protocol.context import AdminContext
+
+
+async def deliver_events(context: AdminContext) -> None:
+    """Deliver this node's queued events until cancelled."""
+    async with new_session() as session:
+
+        async def send(target: Mapping[str, Any], event: Event) -> None:
+            message = event_message(event, context.facts.region, context.facts.node.hex()[:16])
+            await _post(session, target, message)
+
+        await EventDelivery(context.storage.events, context.catalog, context.clock, send).run()
+
+
+async def send_test(context: AdminContext, target: Mapping[str, Any]) -> None:
+    """Send a test message, bypassing the queue. Raises NotSent."""
+    async with new_session() as session:
+        await _post(
+            session, target, trial_message(context.clock.now_ms(), context.facts.node.hex()[:16])
+        )
+
+
+async def _post(session: aiohttp.ClientSession, target: Mapping[str, Any], message: Any) -> None:
+    headers = {"Content-Type": "application/json"}
+    if target["token"]:
+        headers["Authorization"] = f"Bearer {target['token']}"
+    await post_body(session, target["url"], json.dumps(message).encode(), headers)

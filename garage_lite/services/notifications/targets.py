@@ -1,0 +1,149 @@
+"""The operations on notification targets and on this node's queues.
+
+A target's token is never returned, nor is the path of its URL, which may be a secret.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.limits import NOTIFICATION_TARGETS_MAX
+from garage_lite.core.model.notifications.rules import (
+    TARGET_NAME,
+    TARGETS,
+    arn_of,
+    rules_of,
+    target_of,
+)
+from garage_lite.core.store.notifications import bucket_name
+from garage_lite.core.text.normalize import trim
+from garage_lite.core.wire.features import Feature
+from garage_lite.services.alerts.webhook import NotSent
+from garage_lite.services.notifications.sender import send_test
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+_URL_BYTES_MAX: Final = 1024
+_TOKEN: Final = re.compile(r"[!-~]{0,2048}")
+
+
+@reads("ListNotificationTargets")
+async def list_targets(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    return [_target_json(context, name) for name in sorted(_targets(context))]
+
+
+@changes("SetNotificationTarget", password=False, needs_quorum=True)
+async def set_target(context: AdminContext, fields: AdminFields) -> Any:
+    """Create a target, or replace its URL and token. An old token never goes to a new URL."""
+    name, url = fields.text("name"), trim(fields.text("url"))
+    token = trim(fields.optional_text("token") or "").removeprefix("Bearer ").strip()
+    fields.end()
+    if not TARGET_NAME.fullmatch(name):
+        raise bad_request(
+            "A target name must have 1 to 64 letters, digits, hyphens and underscores, and must "
+            "not begin with a hyphen."
+        )
+    if not _TOKEN.fullmatch(token):
+        raise bad_request("A token must have at most 2048 ASCII characters and no spaces.")
+    _check_url(url, token)
+    context.features.require_storable(Feature.NOTIFICATIONS)
+
+    def changed(before: Any) -> Any:
+        after = {**(before or {}), name: {"url": url, "token": token}}
+        if len(after) > NOTIFICATION_TARGETS_MAX:
+            raise InvalidArgument(f"A cluster can have at most {NOTIFICATION_TARGETS_MAX} targets.")
+        return after
+
+    stored = await context.settings.change(TARGETS, changed)
+    return _target_json(context, name, stored)
+
+
+def _check_url(url: str, token: str) -> None:
+    try:
+        parts = urlsplit(url)
+        valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        valid = False
+    if not valid or " " in url or not url.isprintable():
+        raise bad_request("The URL must begin with https:// or http://, and have a valid host.")
+    if len(url.encode()) > _URL_BYTES_MAX:
+        raise bad_request(f"The URL can have at most {_URL_BYTES_MAX} bytes.")
+    if token and "@" in parts.netloc:
+        raise bad_request("Use either a token or a user name in the URL, not both.")
+
+
+@changes("DeleteNotificationTarget", password=False, needs_quorum=True)
+async def delete_target(context: AdminContext, fields: AdminFields) -> Any:
+    """Delete a target that no rule names. Each node drops the events that it still has for it."""
+    name = fields.text("name")
+    fields.end()
+    _existing(context, name)
+    if users := _buckets_using(context, name):
+        raise bad_request(
+            f"The target {name} is in use. First remove the notification rules that name it from"
+            f" these buckets: {', '.join(users[:20])}."
+        )
+
+    def without(before: Any) -> Any:
+        return {other: each for other, each in (before or {}).items() if other != name} or None
+
+    await context.settings.change(TARGETS, without)
+    return None
+
+
+@changes("TestNotificationTarget", password=False)
+async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
+    name = fields.text("name")
+    fields.end()
+    try:
+        await send_test(context, _existing(context, name))
+    except NotSent as error:
+        return {"error": error.message}
+    return {"error": None}
+
+
+@reads("GetNotificationQueues", "node", refresh=False)
+async def get_queues(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    events = context.storage.events
+    queues = [
+        {"target": target, "length": length, "lagSeconds": lag, "error": error}
+        for target, length, lag, error in events.status()
+    ]
+    return {"queues": queues, "dropped": events.state().dropped}
+
+
+def _targets(context: AdminContext) -> dict[str, Any]:
+    return context.catalog.setting(TARGETS) or {}
+
+
+def _existing(context: AdminContext, name: str) -> Any:
+    if name not in _targets(context):
+        raise bad_request(f"There is no notification target named {name[:64]!r}.")
+    return _targets(context)[name]
+
+
+def _buckets_using(context: AdminContext, name: str) -> list[str]:
+    return sorted(
+        bucket_name(bucket)
+        for bucket in context.catalog.buckets()
+        if any(target_of(rule["arn"]) == name for rule in rules_of(bucket))
+    )
+
+
+def _target_json(context: AdminContext, name: str, targets: Any = None) -> dict[str, Any]:
+    target = (targets or _targets(context))[name]
+    parts = urlsplit(target["url"])
+    return {
+        "name": name,
+        "arn": arn_of(name, context.facts.region),
+        "server": f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}",
+        "hasToken": bool(target["token"]),
+        "buckets": _buckets_using(context, name),
+    }

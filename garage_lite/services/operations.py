@@ -1,0 +1,50 @@
+"""The table of all Admin API operations, collected from the modules that declare them."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Final
+
+from garage_lite.web.admin.protocol.operation import AdminOperation
+
+_MODULES: Final = (
+    "services.alerts.operations",
+    "services.backup.operations",
+    "services.certificates.check_operations",
+    "services.certificates.operations",
+    "services.notifications.rules",
+    "services.notifications.targets",
+    "services.transfer.importing.operations",
+    "services.transfer.mirror.operations",
+    "web.admin.handlers.access_keys",
+    "web.admin.handlers.addresses",
+    "web.admin.handlers.blocks",
+    "web.admin.handlers.bucket_access",
+    "web.admin.handlers.bucket_encryption",
+    "web.admin.handlers.bucket_restore",
+    "web.admin.handlers.buckets",
+    "web.admin.handlers.cluster",
+    "web.admin.handlers.cluster_keys",
+    "web.admin.handlers.health",
+    "web.admin.handlers.health_reports",
+    "web.admin.handlers.layout",
+    "web.admin.handlers.losses",
+    "web.admin.handlers.network",
+    "web.admin.handlers.node",
+    "web.admin.handlers.object_lock",
+    "web.admin.handlers.objects",
+    "web.admin.handlers.peers",
+    "web.admin.handlers.presets",
+    "web.admin.handlers.recovery_kits",
+    "web.admin.handlers.statistics",
+    "web.admin.handlers.tokens",
+    "web.admin.handlers.versioning",
+    "web.admin.handlers.workers",
+)
+
+OPERATIONS: Final = {
+    each.name: each
+    for module in _MODULES
+    for each in vars(import_module(f"garage_lite.{module}")).values()
+    if isinstance(each, AdminOperation)
+}

@@ -1,0 +1,198 @@
+"""Operations on this node's mirrors. No response contains a secret."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import unquote
+
+from garage_lite.core.errors import NoSuchBucket
+from garage_lite.core.ids import BucketId
+from garage_lite.core.text.normalize import trim
+from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.services.transfer.engine.report import Finding
+    from garage_lite.services.transfer.mirror.loader import MirrorLoader
+    from garage_lite.services.transfer.mirror.record import Run
+    from garage_lite.services.transfer.mirror.service import Mirror
+
+MIRRORS: Final[ServiceKey[MirrorLoader]] = ServiceKey()
+
+
+def _given(values: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def _options(fields: AdminFields) -> dict[str, Any]:
+    """Read the settings that can be changed later."""
+    from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+
+    bandwidth = fields.optional_text("bandwidth")
+    return _given(
+        {
+            "interval_s": fields.optional_number("intervalSeconds"),
+            "alert_after_s": fields.optional_number("alertAfterSeconds"),
+            "delete": fields.flag("delete") if fields.has("delete") else None,
+            "paused": fields.flag("paused") if fields.has("paused") else None,
+            "bandwidth": None if bandwidth is None else normal_bandwidth(bandwidth or "0"),
+        }
+    )
+
+
+def _endpoint_options(fields: AdminFields) -> dict[str, str]:
+    given = _given(
+        {
+            "access_key_id": fields.optional_text("accessKeyId"),
+            "secret_access_key": fields.optional_text("secretAccessKey"),
+            "region": fields.optional_text("region"),
+            "addressing": fields.optional_text("addressing"),
+            "ca_pem": fields.optional_text("caCertificate"),
+        }
+    )
+    if ("access_key_id" in given) != ("secret_access_key" in given):
+        raise bad_request("Give both accessKeyId and secretAccessKey.")
+    if "PRIVATE KEY" in given.get("ca_pem", ""):
+        raise bad_request("The CA certificate must not contain a private key.")
+    return {name: trim(value) for name, value in given.items()}
+
+
+@reads("ListMirrors")
+async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    loader = context.services.find(MIRRORS)
+    mirrors = None if loader is None else await loader.existing()
+    if mirrors is None:
+        return {"mirrors": [], "damaged": []}
+    by_name = mirrors.by_name
+    return {
+        "mirrors": [_status(context, by_name[name]) for name in sorted(by_name)],
+        "damaged": sorted(mirrors.damaged),
+    }
+
+
+@changes("CreateMirror", password=False)
+async def create_mirror(context: AdminContext, fields: AdminFields) -> Any:
+    mirrors = await context.services.require(MIRRORS).get()
+    from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
+    from garage_lite.services.transfer.mirror.record import Settings
+
+    bucket_id, name = fields.text("bucketId").lower(), fields.optional_text("name")
+    url, path = split_url(fields.text("url"))
+    options, endpoint = _options(fields), _endpoint_options(fields)
+    fields.end()
+    if "access_key_id" not in endpoint:
+        raise bad_request("Give both accessKeyId and secretAccessKey.")
+    local_name = _bucket_name(context, bucket_id)
+    if local_name is None:
+        raise NoSuchBucket
+    remote_bucket, _, prefix = unquote(path).partition("/")
+    settings = Settings(
+        name or local_name[:63],
+        bucket_id,
+        Endpoint(url, **endpoint),
+        remote_bucket or local_name[:63],
+        prefix and prefix + "/",
+        **options,
+    )
+    return _status(context, await mirrors.create(settings))
+
+
+@changes("UpdateMirror", password=False)
+async def update_mirror(context: AdminContext, fields: AdminFields) -> Any:
+    mirrors = await context.services.require(MIRRORS).get()
+    name, options, endpoint = fields.text("name"), _options(fields), _endpoint_options(fields)
+    fields.end()
+    return _status(context, await mirrors.update(name, options, endpoint))
+
+
+@changes("StartMirror", password=False)
+async def start_mirror(context: AdminContext, fields: AdminFields) -> Any:
+    mirrors = await context.services.require(MIRRORS).get()
+    name = fields.text("name")
+    fields.end()
+    return _status(context, mirrors.run_now(name))
+
+
+@changes("DeleteMirror", password=False, refresh=False)
+async def delete_mirror(context: AdminContext, fields: AdminFields) -> Any:
+    mirrors = await context.services.require(MIRRORS).get()
+    name = fields.text("name")
+    fields.end()
+    return {"unfinishedUploads": await mirrors.remove(name)}
+
+
+def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
+    """Return a global alias or else the short id, or None if the bucket does not exist."""
+    try:
+        bucket = context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket_id)))
+    except (NoSuchBucket, ValueError):
+        return None
+    aliases = (name for name, is_set in bucket.aliases.items() if is_set)
+    return min(aliases, default=bucket_id[:16])
+
+
+def _status(context: AdminContext, mirror: Mirror) -> dict[str, Any]:
+    record, settings, now_ms = (
+        mirror.record,
+        mirror.record.settings,
+        context.clock.now_ms(),
+    )
+    next_ms = record.next_run_ms(now_ms)
+    return {
+        "name": settings.name,
+        "bucketId": settings.bucket_id,
+        "bucket": _bucket_name(context, settings.bucket_id),
+        "url": settings.endpoint.url,
+        "remoteBucket": settings.remote_bucket,
+        "remotePrefix": settings.remote_prefix,
+        "accessKeyId": settings.endpoint.access_key_id,
+        "intervalSeconds": settings.interval_s,
+        "alertAfterSeconds": settings.allowed_lag_s,
+        "delete": settings.delete,
+        "bandwidth": settings.bandwidth,
+        "paused": settings.paused,
+        "state": _state(mirror, is_due=next_ms == now_ms),
+        "isBehind": record.is_behind(now_ms),
+        "lastGoodAt": format_optional_date(record.good_ms),
+        "lagSeconds": record.lag_s(now_ms),
+        "nextRunAt": None if mirror.run else format_optional_date(next_ms),
+        "progress": mirror.run
+        and {
+            **_run(mirror.run),
+            "bytesPerSecond": mirror.estimate.bytes_per_second,
+            "secondsLeft": mirror.estimate.seconds_left,
+            "retrying": mirror.run.report.retrying,
+        },
+        "lastRun": record.last_run
+        and {
+            **_run(record.last_run),
+            "endedAt": format_date(record.last_run.ended_ms),
+            "error": record.last_run.error,
+        },
+    }
+
+
+def _state(mirror: Mirror, *, is_due: bool) -> str:
+    if mirror.record.settings.paused:
+        return "paused"
+    if mirror.run is not None:
+        return "running"
+    if is_due:
+        return "waiting"
+    return "failed" if mirror.record.failed_runs else "ok"
+
+
+def _run(run: Run) -> dict[str, Any]:
+    def shown(each: Finding) -> dict[str, Any]:
+        key = each.key.encode("utf-8", "replace").decode()
+        return {"key": key, "message": each.message, "count": each.count}
+
+    return {
+        "startedAt": format_date(run.started_ms),
+        "counts": run.report.sum().to_json(),
+        "failures": [shown(each) for each in run.report.failures],
+        "notes": [shown(each) for each in run.report.notes],
+    }

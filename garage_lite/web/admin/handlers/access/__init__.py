@@ -1,4 +1,0 @@
-"""Operations on access control.
-
-settings  a bucket's policy, public access block and object ACLs
-"""

@@ -1,0 +1,83 @@
+"""The public addresses of S3 and of websites, and the setting for the owner's own proxy."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_address
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from garage_lite.core.text.normalize import trim
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.site.host import ascii_name
+
+PROXY_SETTING: Final = "public-endpoint"
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+def public_s3_url(context: AdminContext) -> str | None:
+    """Return `public_endpoint`, or else the proxy's address, or else the domain's if it works."""
+    own = None if context.https is None else context.https.s3_url()
+    proxy: str | None = context.catalog.setting(PROXY_SETTING)
+    return context.facts.s3_endpoint or proxy or own
+
+
+def public_site_url(context: AdminContext, alias: str) -> str | None:
+    """Return the address of a website bucket under this node's domain, if it works."""
+    return None if context.https is None else context.https.site_url(alias)
+
+
+@reads("GetPublicAddresses", refresh=False)
+async def get_addresses(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    return _addresses_json(context)
+
+
+@changes("SetPublicEndpoint", password=False, refresh=False)
+async def set_endpoint(context: AdminContext, fields: AdminFields) -> Any:
+    """Set the S3 address of the owner's proxy for the whole cluster. An empty URL removes it."""
+    text = trim(fields.text("url"))
+    fields.end()
+    url = parse_endpoint(text) if text else None
+    await context.settings.set(PROXY_SETTING, url)
+    return _addresses_json(context)
+
+
+def _addresses_json(context: AdminContext) -> dict[str, Any]:
+    return {
+        "s3Url": public_s3_url(context),
+        "configuredUrl": context.facts.s3_endpoint,
+        "proxyUrl": context.catalog.setting(PROXY_SETTING),
+    }
+
+
+def parse_endpoint(text: str) -> str:
+    """Return a URL as browsers write its origin, since links are signed for exactly that host.
+    Without a scheme, it is https. Raises AdminError, or BadRequest for the host."""
+    wrong = bad_request(f"{text[:100]!r} is not an address such as https://s3.example.org")
+    try:
+        parts = urlsplit(text if "://" in text else f"https://{text}")
+        host, port = (parts.hostname or "").removesuffix("."), parts.port
+    except ValueError:
+        raise wrong from None
+    if parts.scheme not in _DEFAULT_PORTS or "@" in parts.netloc or port == 0:
+        raise wrong
+    if parts.path.strip("/") or parts.query or parts.fragment:
+        raise bad_request(
+            "the address must not have a path, because S3 signatures cover the path. Give S3 a"
+            " host name of its own, such as https://s3.example.org"
+        )
+    try:
+        host = f"[{ip_address(host)}]" if ":" in host else str(ip_address(host))
+    except ValueError:
+        host = ascii_name(host)
+        if len(host) > 253 or not re.fullmatch(r"([a-z0-9_-]{1,63}\.)*[a-z][a-z0-9_-]{0,62}", host):
+            raise wrong from None
+    if "%" in host:
+        raise wrong
+    return f"{parts.scheme}://{host}" + (
+        "" if port in (None, _DEFAULT_PORTS[parts.scheme]) else f":{port}"
+    )

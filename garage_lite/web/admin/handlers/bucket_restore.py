@@ -1,0 +1,158 @@
+"""The operations that restore a bucket to an earlier time, or purge what was written since. A job
+belongs to the node that received the request."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from garage_lite.core.store.purge_plan import PurgeScope
+from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.workers.bucket_jobs import BucketJob, J, KeyTally
+from garage_lite.core.workers.bucket_purge import PurgeJob
+from garage_lite.core.workers.bucket_restore import RestoreJob
+from garage_lite.web.admin.handlers.buckets import existing_bucket
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_date_ms
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+
+def _audit_variant(fields: Mapping[str, Any]) -> str | None:
+    return "preview" if "to" in fields and not fields.get("confirm") else None
+
+
+@changes("RestoreBucket", password=False, audit_variant=_audit_variant)
+async def restore_bucket(context: AdminContext, fields: AdminFields) -> Any:
+    """Start a preview or, with `confirm`, a restore."""
+    bucket, to = fields.text("bucketId"), fields.text("to")
+    prefix, confirm = fields.optional_text("prefix") or "", fields.flag("confirm")
+    fields.end()
+    point = RestorePoint(prefix.encode(), parse_date_ms(to))
+    jobs, latest = context.bucket_jobs, existing_bucket(context, bucket)
+    return _restore_json(jobs.start(RestoreJob(jobs.services, latest, point, preview=not confirm)))
+
+
+@reads("ListBucketRestores", "bucketId")
+async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
+    return [_restore_json(job) for job in _jobs(context, fields, RestoreJob)]
+
+
+@changes("CancelBucketRestore", password=False)
+async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
+    missing = "This node has no restore of this bucket with that id."
+    return _restore_json(_cancel(context, fields, RestoreJob, missing))
+
+
+@reads("PreviewBucketPurge", post=Body.WHOLE)
+async def preview_purge(context: AdminContext, fields: AdminFields) -> Any:
+    return await _start_purge(context, fields, preview=True)
+
+
+@changes("PurgeBucketWrites", password=True)
+async def purge_writes(context: AdminContext, fields: AdminFields) -> Any:
+    """This is an operation of its own, because it needs more trust than a preview."""
+    return await _start_purge(context, fields, preview=False)
+
+
+@reads("ListBucketPurges", "bucketId")
+async def list_purges(context: AdminContext, fields: AdminFields) -> Any:
+    return [_purge_json(context, job) for job in _jobs(context, fields, PurgeJob)]
+
+
+@changes("CancelBucketPurge", password=False)
+async def cancel_purge(context: AdminContext, fields: AdminFields) -> Any:
+    missing = "This node has no purge of this bucket with that id."
+    return _purge_json(context, _cancel(context, fields, PurgeJob, missing))
+
+
+async def _start_purge(context: AdminContext, fields: AdminFields, *, preview: bool) -> Any:
+    bucket, after = fields.text("bucketId"), parse_date_ms(fields.text("after"))
+    before, writer = fields.optional_text("before"), fields.optional_text("accessKeyId")
+    all_keys = fields.flag("allKeys")
+    fields.end()
+    if all_keys == bool(writer) and (all_keys or not preview):
+        raise bad_request("Give either an access key or all keys.")
+    jobs, latest = context.bucket_jobs, existing_bucket(context, bucket)
+    if writer and context.catalog.key(writer) is None:
+        _refuse_key_name(context, writer)
+    scope = PurgeScope(after, None if before is None else parse_date_ms(before), writer or None)
+    return _purge_json(context, jobs.start(PurgeJob(jobs.services, latest, scope, preview=preview)))
+
+
+def _refuse_key_name(context: AdminContext, text: str) -> None:
+    """A name could select the key that has replaced the stolen one, and so remove good data."""
+    for key in context.catalog.access_keys():
+        if key.name.value == text:
+            raise bad_request(
+                f"Give the id of the key, not its name. The key with that name is now {key.id}."
+            )
+
+
+def _jobs(context: AdminContext, fields: AdminFields, kind: type[J]) -> list[J]:
+    bucket = fields.text("bucketId")
+    fields.end()
+    return context.bucket_jobs.of(existing_bucket(context, bucket).id, kind)
+
+
+def _cancel(context: AdminContext, fields: AdminFields, kind: type[J], missing: str) -> J:
+    wanted = fields.text("id")
+    for job in _jobs(context, fields, kind):
+        if job.id == wanted:
+            job.cancel()
+            return job
+    raise bad_request(missing)
+
+
+def _job_json(job: BucketJob) -> dict[str, Any]:
+    return {
+        "id": job.id,
+        "bucketId": job.bucket.hex(),
+        "preview": job.is_preview,
+        "startedAt": format_date(job.started_ms),
+        "state": job.state.value,
+        "error": job.error,
+        "examined": job.examined,
+        "failed": job.failed,
+        "failures": [{"key": _text(key), "reason": why} for key, why in sorted(job.failures)],
+    }
+
+
+def _restore_json(job: RestoreJob) -> dict[str, Any]:
+    return _job_json(job) | {
+        "prefix": _text(job.point.prefix),
+        "to": format_date(job.point.to_ms),
+        "warnings": [warning._asdict() for warning in job.warnings],
+        "unchanged": job.unchanged,
+        "restored": _tally_json(job.restored),
+        "deleted": _tally_json(job.deleted),
+    }
+
+
+def _purge_json(context: AdminContext, job: PurgeJob) -> dict[str, Any]:
+    def writer_json(writer: str | None, tally: KeyTally) -> dict[str, Any]:
+        key = context.catalog.key(writer) if writer else None
+        name = None if key is None else key.name.value
+        return {"accessKeyId": writer, "name": name, "writes": tally.count, "bytes": tally.size}
+
+    after_ms, before_ms, writer = job.scope
+    by_count = sorted(job.writers.items(), key=lambda item: -item[1].count)
+    return _job_json(job) | {
+        "after": format_date(after_ms),
+        "before": None if before_ms is None else format_date(before_ms),
+        "accessKeyId": writer,
+        "warnings": [warning._asdict() for warning in job.warnings],
+        "versions": _tally_json(job.versions),
+        "deleteMarkers": _tally_json(job.markers),
+        "uploads": _tally_json(job.uploads),
+        "writers": [writer_json(*item) for item in by_count],
+    }
+
+
+def _tally_json(tally: KeyTally) -> dict[str, Any]:
+    examples = [_text(key) for key in sorted(tally.examples)]
+    return {"objects": tally.count, "bytes": tally.size, "examples": examples}
+
+
+def _text(key: bytes) -> str:
+    return key.decode(errors="replace")

@@ -1,0 +1,169 @@
+"""Operations that report the cluster's health, its past events, and its current problems with
+their remedies.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any, Final
+
+from garage_lite.core.cluster.sync.losses import reportable
+from garage_lite.core.errors import NodeError
+from garage_lite.core.health.conditions import loss_condition
+from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
+from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
+from garage_lite.web.admin.handlers.cluster import health, reports_no_space
+from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
+from garage_lite.web.admin.handlers.event_log import EventLog
+from garage_lite.web.admin.handlers.event_messages import event_json
+from garage_lite.web.admin.handlers.health_probes import display_name, safety, situation
+from garage_lite.web.admin.handlers.health_reports import cluster_state
+from garage_lite.web.admin.protocol.auth import TokenCheck
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import reads
+
+EVENTS_SHOWN_MAX: Final = 500
+_PROBE_US: Final = 1_000_000
+
+
+@reads("ListClusterEvents", refresh=False)
+async def list_events(context: AdminContext, fields: AdminFields) -> Any:
+    """List the events of all nodes, newest first."""
+    fields.end()
+    me = context.facts.node
+    found = EventLog(context.settings, me.hex()).events()
+    # The log can't be written without a quorum or with failed metadata, but a loss is durable.
+    logged, name = still_open(found), display_name(context, me) or me.hex()[:16]
+    for loss in reportable(context.workers.losses.tracker.record.open):
+        if (about := loss_condition(loss, me.hex(), name)).key not in logged:
+            found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
+    return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
+
+
+async def has_fault(context: AdminContext) -> bool:
+    """Return whether a node has a fault in its storage, refuses writes, or has an unaccepted loss.
+
+    The search for missing blocks after a start does not count, because it can take hours and
+    scripts wait for "healthy". No request is sent to other nodes.
+    """
+    state = await cluster_state(context, ask_peers=False)
+    storing = context.up.intersection(context.layout.history.storage_nodes())
+    return (
+        any(problem.is_fault for problem, _ in state.problems)
+        or any(reports_no_space(context, node) for node in storing)
+        or bool(state.reports.get(context.facts.node.hex(), {}).get("fetching"))
+    )
+
+
+class FaultProbe:
+    """Answers frequent callers from a recent `has_fault`, and never waits long for a disk."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._probe: asyncio.Task[bool] | None = None
+        self._begun_us = 0
+
+    async def any(self) -> bool:
+        """A node that can't examine itself in time has a fault too."""
+        now_us = self._context.clock.monotonic_us()
+        if self._probe is None or (self._probe.done() and now_us - self._begun_us >= _PROBE_US):
+            self._probe, self._begun_us = asyncio.create_task(self._run()), now_us
+        probe = self._probe
+        await asyncio.wait([probe], timeout=_PROBE_US / 1e6)
+        return not probe.done() or probe.result()
+
+    async def _run(self) -> bool:
+        try:
+            return await has_fault(self._context)
+        except NodeError:
+            return True
+
+
+@reads("GetClusterHealth", refresh=False, token=TokenCheck.CACHED)
+async def get_health(context: AdminContext, fields: AdminFields) -> Any:
+    """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
+    fields.end()
+    is_degraded = await has_fault(context)
+    found = health(context)
+    return {
+        "status": "degraded" if found.status == "healthy" and is_degraded else found.status,
+        "knownNodes": found.known_nodes,
+        "connectedNodes": found.connected_nodes,
+        "storageNodes": found.storage_nodes,
+        "storageNodesUp": found.storage_nodes_up,
+        "partitions": found.partitions,
+        "partitionsQuorum": found.partitions_quorum,
+        "partitionsAllOk": found.partitions_all_ok,
+    }
+
+
+@reads("ListClusterTroubles", refresh=False)
+async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
+    """List the current problems of all nodes with their remedies, and the notices."""
+    fields.end()
+    state = await cluster_state(context, ask_peers=True)
+    unsure = {
+        node
+        for node, report in state.reports.items()
+        if report.get("fetching") or report.get("comparing")
+    }
+    fetching = {node for node, report in state.reports.items() if report.get("fetching")}
+    found = safety(context, [problem for problem, _ in state.problems], unsure, fetching)
+    problems = problems_of(state.problems, situation(context, found))
+    current = context.layout.history.current
+    return {
+        "safety": _safety_json(found),
+        "troubles": [_problem_json(problem) for problem in problems],
+        "notices": [{"kind": each.kind.value, "names": list(each.names)} for each in state.notices],
+        "durability": durability_json(current, context.layout.mode),
+        "zoneWarnings": zone_warnings(current),
+        "resyncQueueLens": {
+            node: report["resyncQueueLen"]
+            for node, report in state.reports.items()
+            if isinstance(report.get("resyncQueueLen"), int)
+        },
+    }
+
+
+def _safety_json(found: Safety) -> dict[str, Any]:
+    return {
+        "copies": found.copies,
+        "leastCopies": found.least,
+        "writable": found.writable,
+        "readable": found.readable,
+    }
+
+
+def _problem_json(problem: Problem) -> dict[str, Any]:
+    about = problem.condition
+    return {
+        "kind": about.kind.value,
+        "node": about.node,
+        "detail": about.detail,
+        "since": format_date(problem.since_ms),
+        "actions": [_action_json(action) for action in problem.actions],
+    }
+
+
+def _action_json(action: RemedyAction) -> dict[str, Any]:
+    name, _, by = action.name.partition(":")
+    return {
+        "name": name,
+        "by": by or None,
+        "refusal": None if action.refusal is None else action.refusal.value,
+        "isFinal": action.is_final,
+        "asksFor": list(action.asks_for),
+        "calls": [_call_json(call) for call in action.calls],
+    }
+
+
+def _call_json(call: AdminCall) -> dict[str, Any]:
+    """Convert a call to the form of an HTTP request to the Admin API."""
+    parameters = dict(call.parameters)
+    query = {name: parameters.pop(name) for name in ("node",) if name in parameters}
+    body = parameters.pop("body", parameters)
+    if call.operation == "ConnectClusterNodes":
+        body = parameters["nodes"]
+    return {"operation": call.operation, "query": query, "body": json.dumps(body)}

@@ -1,0 +1,170 @@
+"""Each node's report of its own health, and the state of the cluster that follows from them.
+
+The event logs are up to half a minute old, so the nodes are asked directly. The event log stands in
+for a node that is down or runs a release without GetNodeHealth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.health.conditions import (
+    MOMENTARY,
+    REFUSES_WRITES,
+    REPORTER_KINDS,
+    ConditionKind,
+    HealthCondition,
+    Observations,
+    conditions,
+)
+from garage_lite.core.health.events import HealthEvent, still_open
+from garage_lite.core.health.notices import NodeProgress, Notice, notices
+from garage_lite.core.ids import NodeId
+from garage_lite.web.admin.fan_out import on_nodes
+from garage_lite.web.admin.handlers.cluster import (
+    is_catching_up,
+    peer_alarms,
+    quorum_nodes,
+    reports_no_space,
+    still_holds_blocks,
+)
+from garage_lite.web.admin.handlers.event_log import EventLog
+from garage_lite.web.admin.handlers.health_probes import display_name, observe
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import reads
+
+REPORT_SECONDS: Final = 3.0
+"""How long a connected node has to report."""
+_KINDS: Final = {kind.value: kind for kind in ConditionKind}
+
+
+class ClusterState(NamedTuple):
+    problems: list[tuple[HealthCondition, int]]
+    """The ongoing conditions, each with the time in milliseconds at which it began."""
+    notices: list[Notice]
+    reports: Mapping[str, Mapping[str, Any]]
+    """The response of each node that reported, by hex id."""
+
+
+@reads("GetNodeHealth", "node", refresh=False, peer_seconds=REPORT_SECONDS)
+async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
+    """Return what this node knows about its own disks, blocks and clock."""
+    fields.end()
+    seen = await observe(context)
+    return _report(context, seen, conditions(seen, _open_events(context)))
+
+
+def _report(
+    context: AdminContext, seen: Observations, found: list[HealthCondition]
+) -> dict[str, Any]:
+    return {
+        "troubles": [
+            {"kind": each.kind.value, "detail": each.detail}
+            for each in found
+            if each.node == seen.me and each.kind not in MOMENTARY
+        ],
+        "checking": seen.is_checking,
+        "comparing": context.workers.sync.has_uncompared_shards(),
+        "fetching": seen.is_fetching,
+        "alarms": peer_alarms(context),
+        "compactionError": seen.compaction_error,
+        "resyncQueueLen": context.workers.resync.length,
+    }
+
+
+def _open_events(context: AdminContext) -> dict[str, HealthEvent]:
+    return still_open(EventLog(context.settings, context.facts.node.hex()).events())
+
+
+async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterState:
+    """Return the current problems and notices. Without `ask_peers`, no request is sent."""
+    opened, seen = _open_events(context), await observe(context)
+    found = conditions(seen, opened, to_show=True)
+    members = {node.id for node in seen.nodes}
+
+    async def own_report() -> Any:
+        return _report(context, seen, found)
+
+    asked = [node for node in context.up if node.hex() in members and ask_peers]
+    targets = sorted({context.facts.node, *asked})
+    responses = await on_nodes(context, "GetNodeHealth", targets, own_report, {}, REPORT_SECONDS)
+    reports = {node: each for node, each in responses["success"].items() if isinstance(each, dict)}
+    silent = {node for node, error in responses["error"].items() if "NoSuchEndpoint" not in error}
+
+    present = {condition.key: condition for condition in found}
+    for node, report in reports.items():
+        for condition in _reported_conditions(node, report):
+            present.setdefault(condition.key, condition)
+    for key, event in opened.items():
+        about = event.about
+        if about.node in members - reports.keys() and about.kind not in REPORTER_KINDS:
+            present.setdefault(key, _as_of_now(context, about))
+    problems = [
+        (condition, _since_ms(condition, opened.get(key), context.clock.now_ms()))
+        for key, condition in sorted(present.items())
+        if condition.kind not in MOMENTARY
+    ]
+    progress = [
+        _progress(context, node, reports.get(node.hex(), {}), present, node.hex() in silent)
+        for node in context.known
+        if node.hex() in members or still_holds_blocks(context, node)
+    ]
+    is_changing = len(context.layout.history.active) > 1
+    pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
+    return ClusterState(problems, pending, reports)
+
+
+def _as_of_now(context: AdminContext, logged: HealthCondition) -> HealthCondition:
+    """Add whether a full disk refuses writes, which changes without an event."""
+    if logged.kind is not ConditionKind.DISK_FULL:
+        return logged
+    refuses = reports_no_space(context, NodeId(bytes.fromhex(logged.node)))
+    if refuses is None:
+        return logged
+    return replace(logged, detail=logged.detail | {REFUSES_WRITES: refuses})
+
+
+def _since_ms(condition: HealthCondition, begun: HealthEvent | None, now_ms: int) -> int:
+    match condition.detail:
+        case {"since": int(at_ms)} if at_ms > 0:
+            return at_ms
+    return now_ms if begun is None else begun.at_ms
+
+
+def _reported_conditions(node: str, report: Mapping[str, Any]) -> list[HealthCondition]:
+    """Return the conditions in a report, without the kinds that only a newer release knows."""
+    found = []
+    for each in report.get("troubles") or ():
+        match each:
+            case {"kind": str(kind), "detail": dict(detail)} if kind in _KINDS:
+                found.append(HealthCondition(_KINDS[kind], node, detail))
+    return found
+
+
+def _progress(
+    context: AdminContext,
+    node: NodeId,
+    report: Mapping[str, Any],
+    present: Mapping[str, HealthCondition],
+    is_silent: bool,
+) -> NodeProgress:
+    history = context.layout.history
+    stores = node in history.current.storage_nodes
+    stored = [node in version.storage_nodes for version in history.active if version.ready]
+    has_given_up = HealthCondition(ConditionKind.BLOCKS_MISSING, node.hex()).key in present
+    is_fetching = bool(report.get("fetching")) and not has_given_up
+    return NodeProgress(
+        display_name(context, node) or node.hex()[:16],
+        is_up=node in context.up,
+        is_joining=stores and not all(stored),
+        is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
+        is_recovering=node not in quorum_nodes(context),
+        is_copying=is_fetching or is_catching_up(context, node),
+        is_checking=bool(report.get("checking") or report.get("comparing")),
+        is_silent=is_silent,
+        has_alarm=bool(report.get("alarms")),
+        has_stopped_compacting=bool(report.get("compactionError")),
+    )

@@ -1,0 +1,60 @@
+"""Operations that list a node's losses and accept them."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.core.cluster.sync.losses import reportable
+from garage_lite.core.health.conditions import loss_condition
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.web.admin.handlers.health_probes import display_name
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import Malformed
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+_KINDS: Final = {kind.value: kind for kind in LossKind}
+
+
+@reads("ListLosses", "node", refresh=False)
+async def list_losses(context: AdminContext, fields: AdminFields) -> Any:
+    """List the unaccepted losses, and what is kept until they are accepted."""
+    fields.end()
+    return _report(context, await context.workers.losses.refresh())
+
+
+@changes("AcceptLosses", "node", password=True, refresh=False)
+async def accept_losses(context: AdminContext, fields: AdminFields) -> Any:
+    """Accept the losses of the given kinds, or all. The response lists those that were accepted."""
+    named = fields.texts("kinds")
+    fields.end()
+    if not _KINDS.keys() >= set(named):
+        raise Malformed(f"kinds may contain only {', '.join(_KINDS)}")
+    kinds = [_KINDS[name] for name in named or _KINDS]
+    return _report(context, await context.workers.losses.accept(kinds))
+
+
+def _report(context: AdminContext, losses: list[Loss]) -> dict[str, Any]:
+    tracker, node = context.workers.losses.tracker, context.facts.node
+    name = display_name(context, node) or node.hex()[:16]
+    blocks, size = tracker.kept or (None, None)
+    return {
+        "name": name,
+        "losses": [
+            {
+                "kind": loss.kind.value,
+                "trouble": loss_condition(loss, node.hex(), name).kind.value,
+                "since": format_date(loss.at_ms),
+                "details": list(loss.details),
+                "objects": list(loss.objects),
+                "objectCount": loss.object_count,
+                "blockCount": loss.block_count,
+            }
+            for loss in losses
+        ],
+        "keptBlocks": blocks,
+        "keptBytes": size,
+        "recovering": len(reportable(tracker.record.open)) < len(tracker.record.open),
+        "metadataDamaged": bool(context.metadata.sstable_damage),
+        "saved": tracker.record.is_saved,
+    }

@@ -1,0 +1,89 @@
+"""Operations that test whether other nodes can connect to this one, and that open or close its port
+on the router.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.core.net.lan.port_mapping import PortMapper
+from garage_lite.core.net.mesh.dial_back import request_dial_backs
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.discovery.reachability import assess_reachability
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+PORTS: Final = "router-ports"
+"""The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""
+
+
+@changes("SetRouterPort", password=False, refresh=False)
+async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
+    """Enable or disable port mapping, which is off by default.
+
+    When enabled, the mapping is requested now and then renewed, also after a restart.
+    """
+    is_open = fields.flag("open")
+    fields.end()
+    keeper, me = context.port_mapper, context.facts.node.hex()
+    if keeper is None:
+        raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
+    if is_open:
+        await keeper.open()
+    else:
+        await keeper.close()
+
+    def changed(before: Any) -> list[str]:
+        others = [node for node in before or [] if node != me]
+        return [*others, me] if is_open else others
+
+    await context.settings.change(PORTS, changed)
+    return router_json(keeper)
+
+
+def is_port_mapping_enabled(context: AdminContext) -> bool:
+    return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
+
+
+def router_json(keeper: PortMapper | None) -> dict[str, Any] | None:
+    """Return the router's current port mapping, or None if there is none."""
+    mapping = None if keeper is None else keeper.mapping
+    if mapping is None:
+        return None
+    return {"host": mapping.host, "port": mapping.port, "seconds": mapping.seconds}
+
+
+@reads("CheckReachability", post=Body.NONE, refresh=False)
+async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
+    """Request that peers dial this node back. This takes several seconds."""
+    fields.end()
+    mesh = context.mesh
+    if mesh is None:
+        raise AdminError(
+            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
+        )
+    port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
+    addresses = list(mesh.published_addresses())
+    responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)
+    mapping = None if context.port_mapper is None else context.port_mapper.mapping
+    outside = None if mapping is None else mapping.host
+    found = assess_reachability([address.host for address in addresses], responses, outside)
+    return {
+        "verdict": found.verdict.value,
+        "advice": [advice.value for advice in found.advice],
+        "publicHost": found.public_host,
+        "port": port,
+        "routerPort": router_json(context.port_mapper),
+        "tried": [
+            {
+                "by": response.peer,
+                "address": tried.address,
+                "reached": tried.reached,
+                "error": tried.why_not or None,
+            }
+            for response in responses
+            for tried in response.tried
+        ],
+    }

@@ -1,0 +1,80 @@
+"""The operations that switch a bucket's versioning, measure its old versions and empty it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Phase
+from garage_lite.core.store.versions.scan import measure
+from garage_lite.web.admin.handlers.bucket_access import read_enabled
+from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
+from garage_lite.web.admin.handlers.cursors import format_cursor, parse_cursor
+from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+EMPTYING_STEPS_MAX: Final = 40
+EMPTYING_US: Final = 2_000_000
+"""A request begins no further step after this time, so that its client can show progress."""
+
+
+@changes("SetBucketVersioning", password=False)
+async def set_versioning(context: StoreContext, fields: AdminFields) -> Any:
+    """Enable or suspend versioning. A bucket that never had it stays unversioned."""
+    bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
+    if enabled or bucket.versioning.value != Versioning.OFF:
+        state = Versioning.ENABLED if enabled else Versioning.SUSPENDED
+        await context.buckets.set_versioning(bucket.id, state)
+    return await bucket_json(context, bucket.id)
+
+
+@reads("GetBucketVersionUsage", "bucketId", "after")
+async def get_usage(context: StoreContext, fields: AdminFields) -> Any:
+    bucket = existing_bucket(context, fields.text("bucketId"))
+    start, _ = parse_cursor(fields.optional_text("after"))
+    fields.end()
+    usage, marker = await measure(Listing(context.storage.tables), bucket.id, start)
+    return {
+        "currentObjects": usage.current_objects,
+        "oldVersions": usage.old_versions,
+        "oldBytes": usage.old_bytes,
+        "deleteMarkers": usage.delete_markers,
+        "next": marker and format_cursor(marker),
+    }
+
+
+@changes("EmptyBucket", password=False, audit_batches=True)
+async def empty_bucket(context: StoreContext, fields: AdminFields) -> Any:
+    bucket = existing_bucket(context, fields.text("bucketId"))
+    marker, phase = parse_cursor(fields.optional_text("after"), "|".join(Phase))
+    fields.end()
+    listing = Listing(context.storage.tables)
+    emptying = Emptying(context.buckets, listing, Objects(context.storage), context.uploads, bucket)
+    at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
+    steps, until_us = 0, context.clock.monotonic_us() + EMPTYING_US
+    while at is not None and steps < EMPTYING_STEPS_MAX:
+        at, steps = await emptying.step(at), steps + 1
+        if context.clock.monotonic_us() >= until_us:
+            break
+    is_empty = at is None and not (
+        (await listing.versions(bucket.id, limit=1)).entries
+        or await context.buckets.first_uploads(bucket.id, 1)
+    )
+    report = emptying.report
+    return {
+        "versions": report.versions,
+        "bytes": report.size,
+        "deleteMarkers": report.delete_markers,
+        "uploads": report.uploads,
+        "kept": report.kept,
+        "keptBytes": report.kept_size,
+        "keptExamples": [
+            {"key": one.key.decode(errors="replace"), "versionId": one.version_id, "reason": why}
+            for one, why in report.examples
+        ],
+        "next": at and format_cursor(at.marker, at.phase),
+        "empty": is_empty,
+    }

@@ -1,0 +1,113 @@
+"""The declaration of an Admin API operation: `@reads(...)` or `@changes(...)` on its function.
+
+An operation receives the members of one JSON object and returns JSON. Names and shapes are those of
+Garage 2.5.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any, Final, TypedDict, Unpack
+
+from garage_lite.web.admin.protocol.auth import TokenCheck
+from garage_lite.web.admin.protocol.fields import AdminFields
+
+Run = Callable[[Any, AdminFields], Awaitable[Any]]
+"""The function of an operation. Its first argument is the AdminContext."""
+Variant = Callable[[Mapping[str, Any]], str | None]
+
+PEER_SECONDS: Final = 20.0
+"""Timeout of a call to another node. It is shorter than the client's own timeout
+(cli/shell/run.py), so that the response can name an unresponsive node."""
+
+
+class Body(Enum):
+    """How the body of an HTTP request maps to the operation's parameters."""
+
+    NONE = "none"
+    WHOLE = "whole"
+    """The members of the body are the parameters."""
+    MEMBER = "member"
+    """The body becomes the parameter `body`."""
+    LIST = "list"
+    """The body is a list of nodes and becomes the parameter `nodes`."""
+
+
+@dataclass(frozen=True, slots=True)
+class AdminOperation:
+    name: str
+    """Also the path below /v2/, and the scope that a token needs."""
+    run: Run
+    method: str
+    query: tuple[str, ...]
+    """Parameters that an HTTP request passes in its query string."""
+    body: Body
+    password: bool
+    """Whether the console asks for the password again, so that an unattended browser is not enough
+    to lose data or to obtain credentials."""
+    audit_text: str | None
+    """The key of its sentence in the console's audit log, or None if it changes nothing."""
+    audit_id: str | None = None
+    """What the audit log takes the parameter `id` for: bucketId, accessKeyId, tokenId or node."""
+    audit_variant: Variant | None = None
+    """Returns a suffix of `audit_text` for parameters that have a sentence of their own."""
+    audit_batches: bool = False
+    """Whether the console repeats the call until the work is done, so that calls share an entry."""
+    token: TokenCheck = TokenCheck.CONFIRMED
+    refresh: bool = True
+    """Whether it first fetches the buckets, keys and tokens that other nodes may have created."""
+    needs_quorum: bool = False
+    """Whether it fails if that is not possible, instead of using this node's copy."""
+    peer_seconds: float = PEER_SECONDS
+    """For a per-node operation, the timeout of the call to another node."""
+    list_member: str | None = None
+    """For a per-node operation whose body is a list, the parameter that receives the list."""
+    bearer_member: str | None = None
+    """The parameter that receives the HTTP request's own bearer token."""
+
+    @property
+    def per_node(self) -> bool:
+        """Whether it runs on the nodes that `node` selects, with the parameters in `body`. See
+        fan_out.py."""
+        return "node" in self.query
+
+
+class _Options(TypedDict, total=False):
+    audit_id: str
+    audit_variant: Variant
+    audit_batches: bool
+    token: TokenCheck
+    refresh: bool
+    needs_quorum: bool
+    peer_seconds: float
+    list_member: str
+    bearer_member: str
+
+
+def reads(
+    name: str, *query: str, post: Body | None = None, **options: Unpack[_Options]
+) -> Callable[[Run], AdminOperation]:
+    """Declare an operation that changes nothing. It is a GET, unless `post` gives its body."""
+    method, body = ("GET", Body.NONE) if post is None else ("POST", post)
+    return lambda run: AdminOperation(name, run, method, query, body, False, None, **options)
+
+
+def changes(
+    name: str, *query: str, password: bool, body: Body | None = None, **options: Unpack[_Options]
+) -> Callable[[Run], AdminOperation]:
+    """Declare a POST that the console audits with the text `logged.NAME`. By default, the body is
+    the parameter `body` if there is a query, and else holds all parameters."""
+    form, text = body or (Body.MEMBER if query else Body.WHOLE), f"logged.{name}"
+    return lambda run: AdminOperation(name, run, "POST", query, form, password, text, **options)
+
+
+def only_field(*names: str) -> Variant:
+    """Return an `audit_variant` that is the one of these fields that a request changes."""
+
+    def variant(fields: Mapping[str, Any]) -> str | None:
+        changed = [name for name in names if fields.get(name) is not None]
+        return changed[0] if len(changed) == 1 else None
+
+    return variant
