@@ -61,7 +61,7 @@ ROWS: Final = (
         "Rows of every earlier format are read, and lifted alike on every node.",
         "tests/core/model/test_kept_bytes.py::"
         "test_i4_bytes_written_long_ago_are_read_as_they_were_meant",
-        "tests/core/model/test_kept_bytes.py::test_i4_whoever_reads_them_writes_the_same_bytes",
+        "tests/core/model/test_kept_bytes.py::test_i4_decoding_and_encoding_gives_the_same_bytes",
         "tests/core/test_codec.py::test_older_rows_are_lifted_step_by_step",
     ),
     _held(
@@ -183,7 +183,7 @@ LAYOUTS: Final = (
         18,
         "One version number means one content; two are noticed and refused.",
         f"{CLUSTER}/layout/test_state.py::test_a_fork_is_refused_until_one_side_moves_on",
-        f"{CLUSTER}/layout/test_gossip.py::test_two_who_apply_at_once_get_one_layout",
+        f"{CLUSTER}/layout/test_gossip.py::test_two_nodes_that_apply_at_once_get_one_layout",
         f"{LAYOUT}/test_election.py::test_two_versions_are_never_chosen",
         SEEDS,
         workloads=("two layouts",),
@@ -322,7 +322,7 @@ BLOCKS: Final = (
         33,
         "Bytes that do not match a block's name are neither stored nor served.",
         f"{DISK}/block/test_crashes.py::test_rot_anywhere_is_never_served",
-        f"{CLUSTER}/block/test_replication.py::test_a_lying_sender_stores_nothing",
+        f"{CLUSTER}/block/test_replication.py::test_a_block_that_differs_from_its_announcement_is_not_stored",
         f"{CORE}/block/test_format.py::"
         "test_every_changed_missing_or_added_byte_of_a_compressed_block_is_seen",
     ),

@@ -106,7 +106,7 @@ KNOWN_FAULTS: Final = (
         "received blocks are not verified",
         "Who receives a block checks its name before it is stored.",
         (
-            f"{CLUSTER}/block/test_replication.py::test_a_lying_sender_stores_nothing",
+            f"{CLUSTER}/block/test_replication.py::test_a_block_that_differs_from_its_announcement_is_not_stored",
             f"{DISK}/block/test_files.py::test_content_that_is_not_the_blocks_is_not_stored",
         ),
     ),

@@ -259,7 +259,7 @@ def test_secrets_never_show(tmp_path: Path) -> None:
         ("= 3", "is not valid TOML"),
     ],
 )
-def test_what_is_wrong_is_said(tmp_path: Path, line: str, message: str) -> None:
+def test_errors_name_their_cause(tmp_path: Path, line: str, message: str) -> None:
     with pytest.raises(ConfigError) as caught:
         read(tmp_path, line)
     assert str(tmp_path / "garage.toml") in caught.value.message or "rpc_secret" in message

@@ -23,28 +23,28 @@ PROCESS = 4711
 
 
 @pytest.fixture
-def ear(tmp_path: Path) -> Iterator[socket.socket]:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ear:
-        ear.bind(str(tmp_path / "notify"))
-        ear.settimeout(5)
-        yield ear
+def listener(tmp_path: Path) -> Iterator[socket.socket]:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
+        listener.bind(str(tmp_path / "notify"))
+        listener.settimeout(5)
+        yield listener
 
 
-def supervisor(ear: socket.socket, **variables: str) -> SystemdNotifier:
-    address = ear.getsockname()
+def supervisor(listener: socket.socket, **variables: str) -> SystemdNotifier:
+    address = listener.getsockname()
     if isinstance(address, bytes):
         address = "@" + address[1:].decode()
     return SystemdNotifier({"NOTIFY_SOCKET": address, **variables}, PROCESS, lambda: 123)
 
 
-def test_each_state_is_one_datagram(ear: socket.socket) -> None:
-    told = supervisor(ear)
+def test_each_state_is_one_datagram(listener: socket.socket) -> None:
+    told = supervisor(listener)
     told.ready()
-    assert ear.recv(500).split(b"\n")[0] == b"READY=1"
+    assert listener.recv(500).split(b"\n")[0] == b"READY=1"
     told.reloading()
-    assert ear.recv(500) == b"RELOADING=1\nMONOTONIC_USEC=123"
+    assert listener.recv(500) == b"RELOADING=1\nMONOTONIC_USEC=123"
     told.stopping()
-    assert ear.recv(500).split(b"\n")[0] == b"STOPPING=1"
+    assert listener.recv(500).split(b"\n")[0] == b"STOPPING=1"
 
 
 def test_ports_are_taken_over_only_by_the_process_they_are_meant_for() -> None:
@@ -73,15 +73,15 @@ async def test_a_port_that_is_open_already_is_served() -> None:
 
 
 def test_an_abstract_socket_is_reached() -> None:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ear:
-        ear.bind("\0garage-lite-test-" + secrets.token_hex(8))
-        ear.settimeout(5)
-        supervisor(ear).ready()
-        assert ear.recv(500).startswith(b"READY=1")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
+        listener.bind("\0garage-lite-test-" + secrets.token_hex(8))
+        listener.settimeout(5)
+        supervisor(listener).ready()
+        assert listener.recv(500).startswith(b"READY=1")
 
 
 @pytest.mark.parametrize("address", ["", "relative", "vsock:2:1234", "/nowhere/at/all"])
-def test_nobody_who_listens_is_no_trouble(address: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_missing_listener_is_no_error(address: str, caplog: pytest.LogCaptureFixture) -> None:
     told = SystemdNotifier({"NOTIFY_SOCKET": address}, PROCESS, lambda: 0)
     for _ in range(3):
         told.ready()
@@ -100,12 +100,12 @@ def test_nobody_who_listens_is_no_trouble(address: str, caplog: pytest.LogCaptur
     ],
 )
 def test_the_watchdog_is_this_process_s(
-    ear: socket.socket, variables: dict[str, str], seconds: float
+    listener: socket.socket, variables: dict[str, str], seconds: float
 ) -> None:
-    assert supervisor(ear, **variables).watchdog_seconds == seconds
+    assert supervisor(listener, **variables).watchdog_seconds == seconds
 
 
-async def test_the_watchdog_is_fed_only_while_all_is_alive(ear: socket.socket) -> None:
+async def test_the_watchdog_is_fed_only_while_all_is_alive(listener: socket.socket) -> None:
     hangs, hung = asyncio.Event(), asyncio.Event()
     looks = 0
 
@@ -116,23 +116,23 @@ async def test_the_watchdog_is_fed_only_while_all_is_alive(ear: socket.socket) -
             hung.set()
             await hangs.wait()
 
-    told = supervisor(ear, WATCHDOG_USEC="3000")
+    told = supervisor(listener, WATCHDOG_USEC="3000")
     async with told.watchdog(alive):
         await asyncio.wait_for(hung.wait(), 10)
         await asyncio.sleep(0.02)
-    ear.setblocking(False)
+    listener.setblocking(False)
     heard = []
     with pytest.raises(BlockingIOError):
         while True:
-            heard.append(ear.recv(500))
+            heard.append(listener.recv(500))
     assert heard == [b"WATCHDOG=1"] * 3
 
 
-async def test_without_a_watchdog_nothing_is_asked(ear: socket.socket) -> None:
+async def test_without_a_watchdog_nothing_is_asked(listener: socket.socket) -> None:
     async def alive() -> None:
         raise AssertionError
 
-    async with supervisor(ear).watchdog(alive):
+    async with supervisor(listener).watchdog(alive):
         await asyncio.sleep(0.01)
 
 
@@ -153,22 +153,22 @@ async def test_a_log_that_hangs_is_not_alive() -> None:
 
 @pytest.mark.timeout(600)
 def test_a_real_node_says_how_it_does(
-    ear: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    listener: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("NOTIFY_SOCKET", ear.getsockname())
+    monkeypatch.setenv("NOTIFY_SOCKET", listener.getsockname())
     monkeypatch.setenv("WATCHDOG_USEC", "600000")
-    ear.settimeout(20)
+    listener.settimeout(20)
     node = NodeProcess(tmp_path)
     try:
         node.start()
-        assert ear.recv(500).startswith(b"READY=1")
-        assert ear.recv(500) == b"WATCHDOG=1"
+        assert listener.recv(500).startswith(b"READY=1")
+        assert listener.recv(500) == b"WATCHDOG=1"
         assert node.process is not None
         node.process.send_signal(signal.SIGHUP)
-        heard = {ear.recv(500).split(b"\n")[0] for _ in range(6)}
+        heard = {listener.recv(500).split(b"\n")[0] for _ in range(6)}
         assert heard == {b"RELOADING=1", b"READY=1", b"WATCHDOG=1"}
         node.stop()
-        while not (last := ear.recv(500)).startswith(b"STOPPING=1"):
+        while not (last := listener.recv(500)).startswith(b"STOPPING=1"):
             assert last == b"WATCHDOG=1"
     finally:
         node.kill()

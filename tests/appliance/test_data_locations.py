@@ -67,14 +67,14 @@ def test_a_folder_is_tried_and_left_empty(files: SimFiles) -> None:
 def test_how_fast_a_disk_writes(files: SimFiles, step_us: int, mb: int, speed: int) -> None:
     """The speed probe writes at most 64 MiB, and stops early on a slow disk."""
 
-    class Passing(SystemClock):
+    class SteppingClock(SystemClock):
         looks = -1
 
         def monotonic_us(self) -> int:
             self.looks += 1
             return self.looks * step_us
 
-    clock = Passing()
+    clock = SteppingClock()
     place = probe_location(files, "/mnt/big disk/mine", SimEntropy(), clock)
     assert (clock.looks * 4, place.speed // 1_000_000) == (mb, speed)
 

@@ -46,7 +46,7 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
                 await one.stop()
 
 
-async def test_who_only_says_to_be_a_node_is_not_taken_for_it() -> None:
+async def test_an_announcement_alone_does_not_identify_a_node() -> None:
     async with nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, liar):
         await b.running.admission.admit(a.id)
         await a.running.connect_to(b.peer)

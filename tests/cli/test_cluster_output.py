@@ -494,7 +494,7 @@ def test_a_node_that_can_not(node: FakeNode, cli: Cli) -> None:
     assert cli("worker", "list") == (1, "", "Error: Unavailable (503): busy\n")
 
 
-def test_status_names_who_is_catching_up_beside_what_scripts_read(
+def test_status_names_recovering_nodes_without_changing_script_output(
     quiet: FakeNode, cli: Cli
 ) -> None:
     before = cli("status")[1]

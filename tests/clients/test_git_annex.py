@@ -25,11 +25,11 @@ DOOR = "127.0.0.80"
 
 
 @pytest.fixture
-def door(site: Site) -> Iterator[str]:
+def port_80(site: Site) -> Iterator[str]:
     """Provide a loopback address whose port 80 is forwarded to the node's S3 port."""
     host, port = site.host.split(":")
 
-    class Lead(socketserver.BaseRequestHandler):
+    class Forwarder(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             with socket.create_connection((host, int(port))) as node:
                 other = {self.request: node, node: self.request}
@@ -41,7 +41,7 @@ def door(site: Site) -> Iterator[str]:
                         other[source].sendall(got)
 
     try:
-        server = socketserver.ThreadingTCPServer((DOOR, 80), Lead)
+        server = socketserver.ThreadingTCPServer((DOOR, 80), Forwarder)
     except PermissionError:
         if os.environ.get("CI"):
             raise
@@ -55,7 +55,9 @@ def door(site: Site) -> Iterator[str]:
         thread.join()
 
 
-def test_git_annex(run: Run, site: Site, s3: Any, bucket: str, door: str, tmp_path: Path) -> None:
+def test_git_annex(
+    run: Run, site: Site, s3: Any, bucket: str, port_80: str, tmp_path: Path
+) -> None:
     need("git")
     path = f"{Path(application('git-annex')).parent}:{CLIENT_PATH}"
     repository = tmp_path / "repository"
@@ -65,11 +67,11 @@ def test_git_annex(run: Run, site: Site, s3: Any, bucket: str, door: str, tmp_pa
         (repository / name).write_bytes(body)
     (tmp_path / "home" / ".gitconfig").write_text("[user]\nname = a\nemail = a@example.org\n")
     begin = "git init -q && git annex init -q a && git annex add -q . && git commit -q -m a"
-    allow = f"git config annex.security.allowed-ip-addresses {door}"
+    allow = f"git config annex.security.allowed-ip-addresses {port_80}"
     run("sh", "-ec", f"cd {repository} && {begin} && {allow}", PATH=path)
     places = {
         "bucket=annex": f"bucket={bucket}",
-        "host=s3.example.org port=443 protocol=https": f"host={door} port=80 protocol=http",
+        "host=s3.example.org port=443 protocol=https": f"host={port_80} port=80 protocol=http",
     }
     lines = ours(shown("git-annex", "sh"), site, places)
     run("sh", "-ec", f"cd {repository}\n{lines}", PATH=path)

@@ -36,7 +36,9 @@ def statuses(replies: list[Reply]) -> list[int]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("copies", [1, 3])
-def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int) -> None:
+def test_a_duplicate_node_serves_nothing_while_the_original_runs(
+    tmp_path: Path, copies: int
+) -> None:
     """The duplicate serves nothing, even with one replica, where its own disk has all the data."""
     with process_cluster(tmp_path, count=4, copies=copies) as cluster:
         *there, twin = cluster.nodes

@@ -29,7 +29,7 @@ def alive(name: str) -> list[str]:
     return [thread.name for thread in threading.enumerate() if thread.name.startswith(name)]
 
 
-async def test_every_job_answers_who_gave_it(four: ThreadPool) -> None:
+async def test_every_job_returns_its_result_to_its_caller(four: ThreadPool) -> None:
     loop = asyncio.get_running_loop()
 
     async def ask(number: int) -> list[int]:
@@ -65,7 +65,7 @@ async def test_one_thread_works_in_order_and_beside_the_loop() -> None:
     assert begun == [number for number in range(20) if number != 3]
 
 
-async def test_who_was_cancelled_meanwhile_disturbs_nobody(four: ThreadPool) -> None:
+async def test_a_cancelled_caller_affects_no_other(four: ThreadPool) -> None:
     loop = asyncio.get_running_loop()
     goes_on, began = threading.Event(), threading.Event()
 

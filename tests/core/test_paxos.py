@@ -239,7 +239,7 @@ def test_settling_ends_what_is_void_even_if_another_quorum_has_not_heard_of_it()
         assert steps.send(Accepted()) == Learn(Chosen(MIDDLE, (), ()))
 
 
-def test_settling_tells_of_what_was_decided_whoever_takes_it_for_undecided() -> None:
+def test_settling_reports_a_decision_that_some_replicas_take_for_undecided() -> None:
     steps = settle_steps(numbered([0]), RULES)
     next(steps)
     told = steps.send(Promises([promise(LOW, MINE), promise(MIDDLE)]))

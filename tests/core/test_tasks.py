@@ -50,7 +50,7 @@ async def test_a_task_set_waits_for_later_tasks_and_reports_their_errors():
     assert [type(error) for error in errors] == [KeyError]
 
 
-async def test_without_a_handler_the_error_goes_to_whoever_awaits_the_task():
+async def test_without_a_handler_the_error_is_raised_where_the_task_is_awaited():
     with pytest.raises(KeyError):
         await TaskSet().spawn(fail())
 

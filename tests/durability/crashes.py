@@ -6,7 +6,7 @@ import random
 import time
 from collections.abc import Callable
 
-from tests.durability.load import ABSENT, Owed, Writer, listed, settle
+from tests.durability.load import ABSENT, ValidStates, Writer, listed, settle
 from tests.process import REGION, Key, NodeProcess
 from tests.sigv4 import Client, Signer
 
@@ -20,7 +20,7 @@ def connect(node: NodeProcess, key: Key) -> Client:
     return Client(node.endpoint, Signer(host, key.access_key, key.secret_key, REGION))
 
 
-def begun(node: NodeProcess, bucket: str = BUCKET) -> Key:
+def start_with_bucket(node: NodeProcess, bucket: str = BUCKET) -> Key:
     """Start a fresh node with a bucket, and return a key that can write to it."""
     node.start()
     node.lay_out()
@@ -45,7 +45,7 @@ def load_until(
     assert not refused, f"{refused}\n{node.log_tail()}"
 
 
-def check(node: NodeProcess, key: Key, owed: dict[str, Owed]) -> None:
+def check(node: NodeProcess, key: Key, owed: dict[str, ValidStates]) -> None:
     client = connect(node, key)
     wrong = settle(client, BUCKET, owed)
     present = sorted(name for name, debt in owed.items() if debt.states != {ABSENT})
@@ -60,9 +60,9 @@ def survive(
 ) -> None:
     """Start a node, then `ends` times apply load for some `seconds`, call `end` and verify."""
     chance = random.Random(ends)
-    key = begun(node)
+    key = start_with_bucket(node)
     owed = [
-        {f"{writer}/{number:02}": Owed() for number in range(KEYS_PER_WRITER)}
+        {f"{writer}/{number:02}": ValidStates() for number in range(KEYS_PER_WRITER)}
         for writer in range(WRITERS)
     ]
     everything = {name: debt for part in owed for name, debt in part.items()}

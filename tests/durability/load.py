@@ -24,7 +24,7 @@ SIZES = (0, 90, 2500, 3073, 60_000, 1_200_000)
 
 
 @dataclass
-class Owed:
+class ValidStates:
     """The valid states of a key: content digests, or ABSENT."""
 
     states: set[str] = field(default_factory=lambda: {ABSENT})
@@ -37,7 +37,9 @@ def digest(body: bytes) -> str:
 class Writer(threading.Thread):
     """A thread that writes its own keys until it is stopped or the server dies."""
 
-    def __init__(self, name: str, client: Client, bucket: str, owed: dict[str, Owed]) -> None:
+    def __init__(
+        self, name: str, client: Client, bucket: str, owed: dict[str, ValidStates]
+    ) -> None:
         super().__init__(name=name)
         self.client, self.bucket, self.owed = client, bucket, owed
         self.stopping = threading.Event()
@@ -101,7 +103,7 @@ class Writer(threading.Thread):
         return self.random.randbytes(size)
 
 
-def settle(client: Client, bucket: str, owed: dict[str, Owed]) -> list[str]:
+def settle(client: Client, bucket: str, owed: dict[str, ValidStates]) -> list[str]:
     """Read every key and return a message for each violation.
 
     The state that was read becomes the key's only valid state.

@@ -18,9 +18,9 @@ from typing import Any
 import pytest
 
 from garage_lite.core.lsm.manifest import decode_manifest
-from tests.durability.crashes import BUCKET, begun, connect, load_until
+from tests.durability.crashes import BUCKET, connect, load_until, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
-from tests.durability.load import Owed, Writer
+from tests.durability.load import ValidStates, Writer
 from tests.durability.small_disk import small_disk
 from tests.process import NodeProcess
 from tests.stored_blocks import stored_blocks
@@ -37,10 +37,10 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
 
 @pytest.mark.timeout(600)
 def test_a_killed_node_is_sound(node: NodeProcess) -> None:
-    key = begun(node)
+    key = start_with_bucket(node)
     code, said = doctor(node)
     assert code == 2 and "running" in said, said
-    owed = [{f"{writer}/{number}": Owed() for number in range(12)} for writer in range(3)]
+    owed = [{f"{writer}/{number}": ValidStates() for number in range(12)} for writer in range(3)]
     acknowledged = 0
     for kill in range(KILLS):
         writers = [
@@ -57,7 +57,7 @@ def test_a_killed_node_is_sound(node: NodeProcess) -> None:
 
 
 def test_a_node_without_its_log_is_not_called_sound(node: NodeProcess) -> None:
-    client = connect(node, begun(node))
+    client = connect(node, start_with_bucket(node))
     assert client.call("PUT", BUCKET, "a", body=bytes(range(256)) * 100).status == 200
     client.close()
     node.stop()
@@ -91,13 +91,13 @@ def report(node: NodeProcess, name: str, *words: str) -> dict[str, Any]:
     return found
 
 
-def hurt(found: dict[str, Any], check: str) -> set[str]:
+def places_with(found: dict[str, Any], check: str) -> set[str]:
     return {each["where"] for each in found["findings"] if each["check"] == check}
 
 
 @pytest.mark.timeout(600)
-def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
-    key = begun(node)
+def test_a_damaged_node_serves_what_is_left(node: NodeProcess) -> None:
+    key = start_with_bucket(node)
     client = connect(node, key)
     for name, body in SMALL.items():
         assert client.call("PUT", BUCKET, name, body=body).status == 200
@@ -115,10 +115,10 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     flipped(log, log.read_bytes().index(SMALL["small-30"]))
 
     found = report(node, "first.json", "--blocks", "--repair")
-    names = hurt(found, "block")
+    names = places_with(found, "block")
     assert len(names) == 2 and names < {f"{BUCKET}/{name}" for name in ("one", "two", "three")}
-    assert hurt(found, "log") == {str(log)}
-    assert str(blocks[0].path) in hurt(found, "block file")
+    assert places_with(found, "log") == {str(log)}
+    assert str(blocks[0].path) in places_with(found, "block file")
     secrets = (key.secret_key, (node.directory / "meta" / "node_key").read_bytes().hex())
     text = (node.directory / "first.json").read_text()
     assert not any(secret in text for secret in secrets)
@@ -132,16 +132,20 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     segment.with_name(segment.name.replace("segment", "parity")).unlink()
     flipped(segment, segment.stat().st_size // 3)
     found = report(node, "second.json", "--repair")
-    assert hurt(found, "segment") == {str(segment)}
+    assert places_with(found, "segment") == {str(segment)}
     after = served(node, key)
     assert after.items() <= left.items() and len(after) >= len(left) - 32
     again = report(node, "third.json")
-    assert not hurt(again, "segment") and not hurt(again, "log") and not hurt(again, "counter")
+    assert (
+        not places_with(again, "segment")
+        and not places_with(again, "log")
+        and not places_with(again, "counter")
+    )
     assert {path.name for path in (metalog / "damaged").iterdir()} >= {f"{segment.name}.damaged"}
 
 
 def test_a_node_that_does_not_start_names_the_doctor(node: NodeProcess) -> None:
-    key = begun(node)
+    key = start_with_bucket(node)
     node.kill()
     for name in ("manifest", "manifest.copy"):
         (node.directory / "meta" / "metalog" / name).write_bytes(b"damaged")
@@ -154,7 +158,7 @@ def test_a_node_that_does_not_start_names_the_doctor(node: NodeProcess) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_a_repair_by_root_leaves_the_files_to_their_owner(node: NodeProcess) -> None:
-    begun(node)
+    start_with_bucket(node)
     node.kill()
     meta = node.directory / "meta"
     flipped(meta / "metalog" / "manifest", 50)
@@ -168,7 +172,7 @@ def test_a_disk_that_takes_no_writes_any_more_is_looked_at(tmp_path: Path) -> No
     with small_disk(tmp_path / "card", 100) as card:
         node = NodeProcess(card)
         node.log = tmp_path / "log"
-        begun(node)
+        start_with_bucket(node)
         node.kill()
         subprocess.run(["mount", "-o", "remount,ro", str(card)], check=True)
         code, said = doctor(node)

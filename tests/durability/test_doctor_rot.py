@@ -20,7 +20,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.durability.crashes import BUCKET, begun, connect
+from tests.durability.crashes import BUCKET, connect, start_with_bucket
 from tests.process import NodeProcess
 from tests.stored_blocks import stored_blocks
 
@@ -29,11 +29,11 @@ METADATA_CHECKS = {"log", "segment", "manifest", "counter", "row"}
 
 
 @pytest.fixture(scope="module")
-def hurt_by_nobody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def undamaged_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Provide the directory of a node that was killed and repaired, so that it has SSTables."""
     node = NodeProcess(tmp_path_factory.mktemp("node"))
     try:
-        key = begun(node)
+        key = start_with_bucket(node)
         client = connect(node, key)
         for number in range(80):
             body = random.Random(number).randbytes(20_000 if number % 10 == 0 else 300)
@@ -69,9 +69,11 @@ async def opens(directory: Path) -> bool:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(ROTS))
-async def test_rot_anywhere_is_survived(hurt_by_nobody: Path, tmp_path: Path, seed: int) -> None:
+async def test_rot_anywhere_is_survived(
+    undamaged_directory: Path, tmp_path: Path, seed: int
+) -> None:
     chance = random.Random(seed)
-    shutil.copytree(hurt_by_nobody, tmp_path / "copy")
+    shutil.copytree(undamaged_directory, tmp_path / "copy")
     directory = tmp_path / "copy"
     places = [directory / "meta" / METALOG, directory / "data"]
     files = [path for place in places for path in sorted(place.rglob("*")) if path.is_file()]

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.durability.crashes import begun, connect
+from tests.durability.crashes import connect, start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up
@@ -57,7 +57,7 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
         node.log = tmp_path / "log"
         os.sync()  # the node does not write the config file, so sync it here
         try:
-            key = begun(node, BUCKET)
+            key = start_with_bucket(node, BUCKET)
             ballast = power.directory / "ballast"
             ballast.write_bytes(bytes(BALLAST_BYTES))
             numbers = itertools.count()

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.durability.load import ABSENT, Owed, digest, settle
+from tests.durability.load import ABSENT, ValidStates, digest, settle
 from tests.sigv4 import Client, Signer
 
 STORED = {"/b/kept": b"kept", "/b/revived": b"old", "/b/changed": b"other"}
 
 
-class Shelf(http.server.BaseHTTPRequestHandler):
+class StoredObjectsHandler(http.server.BaseHTTPRequestHandler):
     """A server that serves STORED and responds with 500 for one key."""
 
     def do_GET(self) -> None:
@@ -31,7 +31,7 @@ class Shelf(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def client() -> Iterator[Client]:
-    with http.server.HTTPServer(("127.0.0.1", 0), Shelf) as server:
+    with http.server.HTTPServer(("127.0.0.1", 0), StoredObjectsHandler) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         endpoint = f"127.0.0.1:{server.server_port}"
@@ -44,13 +44,13 @@ def client() -> Iterator[Client]:
 
 def test_the_checker_sees_what_is_wrong(client: Client) -> None:
     owed = {
-        "kept": Owed({digest(b"kept")}),
-        "gone": Owed({ABSENT}),
-        "unanswered": Owed({ABSENT, digest(b"new")}),
-        "lost": Owed({digest(b"lost")}),
-        "revived": Owed({ABSENT}),
-        "changed": Owed({digest(b"mine")}),
-        "broken": Owed({ABSENT}),
+        "kept": ValidStates({digest(b"kept")}),
+        "gone": ValidStates({ABSENT}),
+        "unanswered": ValidStates({ABSENT, digest(b"new")}),
+        "lost": ValidStates({digest(b"lost")}),
+        "revived": ValidStates({ABSENT}),
+        "changed": ValidStates({digest(b"mine")}),
+        "broken": ValidStates({ABSENT}),
     }
     wrong = settle(client, "b", owed)
     assert [line.split(":")[0] for line in wrong] == ["lost", "revived", "changed", "broken"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.durability.crashes import BUCKET, begun, connect
+from tests.durability.crashes import BUCKET, connect, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
 from tests.process import Key, NodeProcess
 from tests.waiting import until
@@ -30,7 +30,7 @@ def command(node: NodeProcess, *words: str) -> str:
 
 def filled(node: NodeProcess) -> tuple[Key, Path]:
     """Start the node, and return its access key and its largest SSTable."""
-    key = begun(node)
+    key = start_with_bucket(node)
     client = connect(node, key)
     for name, body in SMALL.items():
         assert client.call("PUT", BUCKET, name, body=body).status == 200

@@ -14,7 +14,7 @@ from garage_lite.core.block.space import is_low
 from garage_lite.core.disk.pack.workspace import RESERVE_MIB
 from tests import process
 from tests.clients.conftest import need
-from tests.durability.crashes import begun, connect
+from tests.durability.crashes import connect, start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
@@ -70,7 +70,7 @@ def node_on(kind, tmp_path):
 )
 def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
     with node_on(kind, tmp_path) as node:
-        key = begun(node, BUCKET)
+        key = start_with_bucket(node, BUCKET)
         count = max(8 * MIB // size, 15)
         stored = Work(node, key, itertools.islice(names("old"), count), put(size)).wait()
         assert len(stored) == count
@@ -123,7 +123,7 @@ def node_with_disk(kind, tmp_path, *, with_metadata):
 def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, every, with_metadata):
     """The file system's own count decides. On btrfs, `du` falls even if a hole frees nothing."""
     with node_with_disk(kind, tmp_path, with_metadata=with_metadata) as node:
-        data, key = node.directory / "data", begun(node, BUCKET)
+        data, key = node.directory / "data", start_with_bucket(node, BUCKET)
         count = min(48 * MIB // size, 1600) + 2
         stored = sorted(Work(node, key, itertools.islice(names("old"), count), put(size)).wait())
         assert len(stored) == count
@@ -160,7 +160,7 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
 def test_deletes_work_on_btrfs_that_another_program_keeps_full(tmp_path):
     """The log's preallocated pages are of no use there, because every write needs new space."""
     with node_with_disk("btrfs", tmp_path, with_metadata=True) as node:
-        key = begun(node, BUCKET)
+        key = start_with_bucket(node, BUCKET)
         stored = sorted(Work(node, key, itertools.islice(names("old"), 6), put(200_000)).wait())
         until(
             lambda: len([*node.directory.glob("meta/metalog/spare-*")]) == 2,
@@ -193,7 +193,7 @@ def test_power_cuts_while_space_is_reclaimed(tmp_path):
         node.log = tmp_path / "log"
         data = node.directory / "data"
         try:
-            key = begun(node, BUCKET)
+            key = start_with_bucket(node, BUCKET)
             works = {
                 size: Work(node, key, itertools.islice(names(size), count), put(size))
                 for size, count in ((SMALL_BYTES, 400), (large, 100))
@@ -239,7 +239,7 @@ def test_power_cuts_while_single_files_are_converted(tmp_path):
         try:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(process, "PROGRAM", program(released_tree))
-                key = begun(node, BUCKET)
+                key = start_with_bucket(node, BUCKET)
                 stored = {
                     size: Work(node, key, itertools.islice(names(size), count), put(size)).wait()
                     for size, count in ((SMALL_BYTES, 300), (1_500_000, 20))

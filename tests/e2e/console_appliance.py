@@ -6,5 +6,5 @@ from tests.e2e.appliance import Appliance
 from tests.e2e.conftest import ConsoleNode
 
 
-class SetUp(Appliance, ConsoleNode):
+class ConsoleAppliance(Appliance, ConsoleNode):
     """An appliance that supports logging in to its console."""

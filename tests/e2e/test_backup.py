@@ -18,7 +18,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import Appliance
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
-from tests.privileged.host import SimBox, SimDisk, Twin
+from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
 from tests.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
@@ -35,14 +35,16 @@ def usb_disk(contents):
 def running_box(directory, *disks):
     directory.mkdir()
     box, machine = Appliance(directory), SimBox(*disks, with_folders=True)
-    twin = Twin(box.caretaker, machine, {os.getuid()}, mounts=f"{directory}/srv", idle=300)
+    privileged = SimPrivilegedService(
+        box.caretaker, machine, {os.getuid()}, mounts=f"{directory}/srv", idle=300
+    )
     box.start()
     try:
         yield box, machine
         box.stop()
     finally:
         box.kill()
-        twin.end()
+        privileged.end()
 
 
 def claim(page, box):

@@ -12,8 +12,8 @@ from playwright.sync_api import Browser, expect
 
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
-from tests.e2e.console_appliance import SetUp
-from tests.privileged.host import SimBox, Twin
+from tests.e2e.console_appliance import ConsoleAppliance
+from tests.privileged.host import SimBox, SimPrivilegedService
 from tests.waiting import until
 
 
@@ -24,9 +24,9 @@ def machine() -> SimBox:
 
 
 @pytest.fixture
-def box(tmp_path: Path, machine: SimBox) -> Iterator[SetUp]:
-    found = SetUp(tmp_path)
-    twin = Twin(found.caretaker, machine, {os.getuid()}, idle=300)
+def box(tmp_path: Path, machine: SimBox) -> Iterator[ConsoleAppliance]:
+    found = ConsoleAppliance(tmp_path)
+    privileged = SimPrivilegedService(found.caretaker, machine, {os.getuid()}, idle=300)
     found.start()
     try:
         found.set_up(finish=True)
@@ -34,10 +34,10 @@ def box(tmp_path: Path, machine: SimBox) -> Iterator[SetUp]:
         found.stop()
     finally:
         found.kill()
-        twin.end()
+        privileged.end()
 
 
-def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox) -> None:
+def test_its_owner_needs_no_shell(browser: Browser, box: ConsoleAppliance, machine: SimBox) -> None:
     with opened(browser) as (page, watched):
         page.context.add_cookies([{"name": "gl_s", "value": box.log_in(), "url": box.url}])
         page.goto(f"{box.url}/#/settings")

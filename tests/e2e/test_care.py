@@ -141,7 +141,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     assert client.ask("GET", "/v2/GetClusterLayout")["version"] == 1, "it is not applied yet"
 
 
-def test_who_is_off_is_told_also_when_too_few_are_on(
+def test_nodes_that_are_off_are_shown_even_without_a_quorum(
     watched: tuple[Page, Watched], node: ConsoleNode
 ) -> None:
     page, seen = watched

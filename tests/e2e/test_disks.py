@@ -17,7 +17,7 @@ from tests.e2e.browser import (
     opened,
     picture,
 )
-from tests.privileged.host import SimBox, SimDisk, Twin
+from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
 
 HEALTHY = {"smart_status": {"passed": True}, "temperature": {"current": 31}}
 FAILING = {"smart_status": {"passed": False}, "temperature": {"current": 58}}
@@ -40,14 +40,16 @@ def machine() -> SimBox:
 def box(tmp_path: Path, machine: SimBox) -> Iterator[Appliance]:
     found = Appliance(tmp_path)
     mounts = str(tmp_path / "srv")
-    twin = Twin(found.caretaker, machine, {os.getuid()}, mounts=mounts, idle=300)
+    privileged = SimPrivilegedService(
+        found.caretaker, machine, {os.getuid()}, mounts=mounts, idle=300
+    )
     found.start()
     try:
         yield found
         found.stop()
     finally:
         found.kill()
-        twin.end()
+        privileged.end()
 
 
 def claim(page: Page, box: Appliance) -> None:

@@ -24,7 +24,7 @@ def test_in_and_out(browser: Browser, node: ConsoleNode) -> None:
         assert page.evaluate("fetch('/v2/GetClusterHealth').then(r => r.status)") == 200
 
 
-def test_french_on_a_telephone(browser: Browser, node: ConsoleNode) -> None:
+def test_french_on_a_phone(browser: Browser, node: ConsoleNode) -> None:
     with opened(browser, viewport=NARROW, locale="fr-FR", color_scheme="dark") as (page, _):
         page.goto(f"{node.url}/login")
         expect(page.get_by_role("heading", name="Connexion")).to_be_visible()
@@ -33,7 +33,7 @@ def test_french_on_a_telephone(browser: Browser, node: ConsoleNode) -> None:
         picture(page, "login-fr-narrow-dark")
 
 
-def test_who_has_to_log_in_again_goes_on_where_he_was(browser: Browser, node: ConsoleNode) -> None:
+def test_logging_in_again_returns_to_the_same_page(browser: Browser, node: ConsoleNode) -> None:
     with opened(browser) as (page, watched):
         watched.tolerated = ["401 (Unauthorized)", "403 (Forbidden)"]
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])

@@ -16,9 +16,9 @@ from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
-from tests.e2e.console_appliance import SetUp
+from tests.e2e.console_appliance import ConsoleAppliance
 from tests.e2e.rescue import look
-from tests.privileged.host import SimBox, SimDisk, Twin
+from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
 from tests.waiting import until
 
 
@@ -30,8 +30,10 @@ def machine():
 @pytest.fixture
 def box(tmp_path, machine, monkeypatch):
     """An appliance that believes that systemd runs it. The tests restart it in systemd's place."""
-    found = SetUp(tmp_path)
-    twin = Twin(found.caretaker, machine, {os.getuid()}, mounts=str(tmp_path / "srv"), idle=900)
+    found = ConsoleAppliance(tmp_path)
+    privileged = SimPrivilegedService(
+        found.caretaker, machine, {os.getuid()}, mounts=str(tmp_path / "srv"), idle=900
+    )
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("")
         monkeypatch.setenv("NOTIFY_SOCKET", f"@{manager.getsockname()[1:].decode()}")
@@ -43,7 +45,7 @@ def box(tmp_path, machine, monkeypatch):
             yield found
         finally:
             found.kill()
-            twin.end()
+            privileged.end()
 
 
 def ended_with(box, status):
@@ -55,7 +57,9 @@ def wait_for(box, path, status, headers):
     until(lambda: box.ask(path, headers)[0] == status, pause=0.05, log=box.log_tail)
 
 
-def test_the_settings_replace_a_shell(browser: Browser, box: SetUp, machine: SimBox) -> None:
+def test_the_settings_replace_a_shell(
+    browser: Browser, box: ConsoleAppliance, machine: SimBox
+) -> None:
     other_name = {"Host": "nas.example.org"}
     assert box.ask("/login", other_name)[0] == 421
     cookie = box.log_in()
@@ -117,7 +121,9 @@ def store_a_file(box):
     return lambda: Client(box).call("GET", path, key="a").body == content
 
 
-def test_damaged_metadata_is_repaired_from_the_failure_page(browser: Browser, box: SetUp) -> None:
+def test_damaged_metadata_is_repaired_from_the_failure_page(
+    browser: Browser, box: ConsoleAppliance
+) -> None:
     is_readable, cookie = store_a_file(box), box.log_in()
     box.stop()
     for name in (MANIFEST, MANIFEST_COPY):
@@ -146,7 +152,9 @@ def test_damaged_metadata_is_repaired_from_the_failure_page(browser: Browser, bo
     assert is_readable()
 
 
-def test_the_node_moves_to_another_disk(browser: Browser, box: SetUp, machine: SimBox) -> None:
+def test_the_node_moves_to_another_disk(
+    browser: Browser, box: ConsoleAppliance, machine: SimBox
+) -> None:
     is_readable, cookie = store_a_file(box), box.log_in()
     with opened(browser) as (page, watched):
         page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
@@ -170,7 +178,7 @@ def test_the_node_moves_to_another_disk(browser: Browser, box: SetUp, machine: S
     assert f"{machine.disks['sda'].mounted}/garage-lite/meta" in box.config.read_text()
 
 
-def test_the_node_follows_its_disk(box: SetUp, tmp_path: Path) -> None:
+def test_the_node_follows_its_disk(box: ConsoleAppliance, tmp_path: Path) -> None:
     session = {"Cookie": f"gl_s={box.log_in()}"}
     box.process.send_signal(signal.SIGSTOP)
     os.waitid(os.P_PID, box.process.pid, os.WSTOPPED)
@@ -184,7 +192,7 @@ def test_the_node_follows_its_disk(box: SetUp, tmp_path: Path) -> None:
     wait_for(box, "/v2/GetClusterHealth", 200, session)
 
 
-def test_a_reset_that_waits_at_startup_publishes_its_code(box: SetUp) -> None:
+def test_a_reset_that_waits_at_startup_publishes_its_code(box: ConsoleAppliance) -> None:
     box.stop()
     box.code_file.unlink(missing_ok=True)
     (box.directory / "state" / "reset-admin").write_text("48151623")

@@ -117,7 +117,7 @@ def test_a_box_whose_disk_is_gone_for_good_is_set_up_again(
     assert "first" in box.cli("bucket", "list")
 
 
-def test_french_by_keyboard_on_a_dark_telephone(browser: Browser, box: Appliance) -> None:
+def test_french_by_keyboard_on_a_phone_in_dark_mode(browser: Browser, box: Appliance) -> None:
     with opened(browser, viewport=NARROW, locale="fr-FR", color_scheme="dark") as (page, _):
 
         def looked_at(title: str) -> None:

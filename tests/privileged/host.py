@@ -259,7 +259,7 @@ class SimBox:
         return f"5b1e0c44-0000-4000-8000-{len(self.ran):012x}"
 
 
-class Twin:
+class SimPrivilegedService:
     """The privileged service of a simulated host, on a real socket. To a node it looks real."""
 
     def __init__(

@@ -26,7 +26,7 @@ os.execv(sys.executable, [sys.executable, "-m", "garage_lite", *sys.argv[2:]])
 
 def test_it_serves_the_socket_that_it_is_handed(tmp_path: Path) -> None:
     """The request names no valid operation, so it is harmless on any machine."""
-    path = str(tmp_path / "door")
+    path = str(tmp_path / "sock")
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(path)
         listening.listen()

@@ -18,13 +18,13 @@ from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import OPERATIONS, REQUEST_BYTES_MAX, Refused
 from garage_lite.privileged.server import operation_handlers
 from garage_lite.privileged.upgrade import PackageUpgrader
-from tests.privileged.host import INSTALLED, SimBox, SimDisk, Twin
+from tests.privileged.host import INSTALLED, SimBox, SimDisk, SimPrivilegedService
 
 
 @pytest.fixture
-def opened(tmp_path: Path) -> Iterator[Twin]:
+def opened(tmp_path: Path) -> Iterator[SimPrivilegedService]:
     box = SimBox(SimDisk("sda", model="Samsung T7"), SimDisk("sdb", file_system="ext4"))
-    found = Twin(tmp_path / "door", box, {os.getuid()})
+    found = SimPrivilegedService(tmp_path / "sock", box, {os.getuid()})
     yield found
     found.close()
 
@@ -38,51 +38,53 @@ def test_every_verb_is_done() -> None:
     )
 
 
-async def test_a_node_asks(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_node_asks(opened: SimPrivilegedService, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "garage_lite.privileged")
-    caretaker = PrivilegedClient(opened.path)
-    first, second = await caretaker.call("list_disks")
+    service = PrivilegedClient(opened.path)
+    first, second = await service.call("list_disks")
     assert (first["model"], first["state"], second["state"]) == ("Samsung T7", "empty", "full")
-    made = await caretaker.call("format_disk", disk=first["id"], confirmation="")
+    made = await service.call("format_disk", disk=first["id"], confirmation="")
     assert made == {"path": opened.box.disks["sda"].mounted}
     with pytest.raises(Refused) as refused:
-        await caretaker.call("format_disk", disk=second["id"], confirmation="")
+        await service.call("format_disk", disk=second["id"], confirmation="")
     assert refused.value.code == "unconfirmed"
     told = [record.getMessage() for record in caplog.records]
     assert any(f"User {os.getuid()}" in line and "format_disk disk='sda-" in line for line in told)
     assert any("refused" in line for line in told)
 
 
-async def test_no_log_shows_a_password(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
+async def test_no_log_shows_a_password(
+    opened: SimPrivilegedService, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.DEBUG)
     asked = {"network": "Café", "country": "FR"}
     await PrivilegedClient(opened.path).call("join_wifi", passphrase="correct horse", **asked)
     assert "join_wifi" in caplog.text and "correct horse" not in caplog.text
 
 
-async def test_a_bug_in_a_verb_ends_nothing(opened: Twin) -> None:
-    caretaker = PrivilegedClient(opened.path)
+async def test_a_bug_in_a_verb_ends_nothing(opened: SimPrivilegedService) -> None:
+    service = PrivilegedClient(opened.path)
     opened.box.disks["sda"].size = "huge"  # type: ignore[assignment]
     for _ in range(2):
         with pytest.raises(Refused) as refused:
-            await caretaker.call("list_disks")
+            await service.call("list_disks")
         assert refused.value.code == "failed"
 
 
-async def test_without_a_caretaker(tmp_path: Path) -> None:
+async def test_without_a_privileged_service(tmp_path: Path) -> None:
     with pytest.raises(Refused) as refused:
         await PrivilegedClient(str(tmp_path / "nobody")).call("list_disks")
     assert refused.value.code == "absent"
 
 
 def test_others_are_turned_away_by_what_the_kernel_says(tmp_path: Path) -> None:
-    found = Twin(tmp_path / "door", SimBox(), {os.getuid() + 1})
+    found = SimPrivilegedService(tmp_path / "sock", SimBox(), {os.getuid() + 1})
     answer = json.loads(found.raw(b'{"verb": "list_disks"}\n'))
     assert answer["refused"] == "forbidden" and not found.box.ran
     found.close()
 
 
-def test_hostile_visitors(opened: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hostile_visitors(opened: SimPrivilegedService, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TALK_SECONDS_MAX", 0.2)
     silent = socket.socket(socket.AF_UNIX)
     silent.connect(opened.path)  # sends nothing, and delays the others only until the timeout

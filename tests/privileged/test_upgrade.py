@@ -20,7 +20,7 @@ from tests.updates.programs import KEY, NEW, manifest_of
 CONTENT = b"a package" * 1000
 
 
-class Scene(NamedTuple):
+class StagedUpdate(NamedTuple):
     box: SimBox
     packages: PackageUpgrader
     node: Path
@@ -35,7 +35,7 @@ class Scene(NamedTuple):
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Scene:
+def staged_update(tmp_path: Path) -> StagedUpdate:
     """Provide a host with a valid staged update."""
     box, node, root = SimBox(), tmp_path / "node", tmp_path / "root"
     node.mkdir()
@@ -44,7 +44,7 @@ def scene(tmp_path: Path) -> Scene:
     public = bytes(KEY.verify_key).hex()
     packages = PackageUpgrader(box, INSTALLED, public, staging_dir=str(node), cache_dir=str(root))
     offer(node)
-    return Scene(box, packages, node, root)
+    return StagedUpdate(box, packages, node, root)
 
 
 def offer(node: Path, name: str = "new.deb", version: str = NEW) -> None:
@@ -60,28 +60,28 @@ def offer(node: Path, name: str = "new.deb", version: str = NEW) -> None:
     offered.complete(signed_header(manifest, KEY, name))
 
 
-def test_a_signed_package_is_installed(scene: Scene) -> None:
-    assert scene.packages.install() == NEW
-    assert scene.box.installed == CONTENT and not os.listdir(scene.root)
-    StagedPackage(LocalFiles(), str(scene.node)).discard()
-    assert not os.listdir(scene.node)
+def test_a_signed_package_is_installed(staged_update: StagedUpdate) -> None:
+    assert staged_update.packages.install() == NEW
+    assert staged_update.box.installed == CONTENT and not os.listdir(staged_update.root)
+    StagedPackage(LocalFiles(), str(staged_update.node)).discard()
+    assert not os.listdir(staged_update.node)
 
 
-def test_nothing_is_offered(scene: Scene) -> None:
-    StagedPackage(LocalFiles(), str(scene.node)).discard()
-    assert "No update is offered" in scene.refusal()
+def test_nothing_is_offered(staged_update: StagedUpdate) -> None:
+    StagedPackage(LocalFiles(), str(staged_update.node)).discard()
+    assert "No update is offered" in staged_update.refusal()
 
 
-def test_why_it_failed_is_told(scene: Scene) -> None:
-    scene.box.failing = {"apt-get"}
-    assert scene.refusal() == "apt-get: E: dpkg was interrupted"
+def test_why_it_failed_is_told(staged_update: StagedUpdate) -> None:
+    staged_update.box.failing = {"apt-get"}
+    assert staged_update.refusal() == "apt-get: E: dpkg was interrupted"
 
 
-def test_a_program_or_an_old_version_is_refused(scene: Scene) -> None:
-    offer(scene.node, name="program")
-    assert "different package type" in scene.refusal()
-    offer(scene.node, version="0.0.9")
-    assert "older than the installed" in scene.refusal()
+def test_a_program_or_an_old_version_is_refused(staged_update: StagedUpdate) -> None:
+    offer(staged_update.node, name="program")
+    assert "different package type" in staged_update.refusal()
+    offer(staged_update.node, version="0.0.9")
+    assert "older than the installed" in staged_update.refusal()
 
 
 def damaged(node: Path) -> None:
@@ -119,7 +119,7 @@ def piped(node: Path) -> None:
 )
 @pytest.mark.timeout(10)
 def test_a_node_that_was_broken_into_gets_nothing_installed(
-    scene: Scene, spoil: Callable[[Path], None], told: str
+    staged_update: StagedUpdate, spoil: Callable[[Path], None], told: str
 ) -> None:
-    spoil(scene.node)
-    assert told in scene.refusal()
+    spoil(staged_update.node)
+    assert told in staged_update.refusal()

@@ -25,7 +25,7 @@ class Stalled:
 async def test_stalled_clients_and_slow_workers_are_waited_for_together() -> None:
     closing = asyncio.Barrier(4)
     workers = Stalled(closing)
-    doors = [Stalled(closing) for _ in range(3)]
+    listeners = [Stalled(closing) for _ in range(3)]
     async with asyncio.timeout(10):
-        await drain_concurrently(cast(list[HttpListener], doors), cast(Workers, workers))
-    assert [door.allowed for door in doors] == [DRAIN_SECONDS] * 3
+        await drain_concurrently(cast(list[HttpListener], listeners), cast(Workers, workers))
+    assert [listener.allowed for listener in listeners] == [DRAIN_SECONDS] * 3

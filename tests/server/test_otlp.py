@@ -156,7 +156,7 @@ async def test_a_malformed_sink_is_a_configuration_error(sink: str) -> None:
     "header",
     [None, "", "00", TRACEPARENT + "x", TRACEPARENT.upper(), f"00-{'0' * 32}-{CALLER[1]}-01"],
 )
-def test_a_traceparent_that_makes_no_sense_is_none(header: str | None) -> None:
+def test_a_malformed_traceparent_is_ignored(header: str | None) -> None:
     assert read_traceparent(header) is None
 
 

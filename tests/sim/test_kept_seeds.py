@@ -32,7 +32,7 @@ from tests.sim.workloads.scenarios import EVERY_WORKLOAD
         pytest.param("a disk is lost", 10, id="an emptied node answered before it was told so"),
     ],
 )
-def test_what_a_seed_found_is_mended(name: str, seed: int) -> None:
+def test_seeds_that_once_found_a_fault_pass(name: str, seed: int) -> None:
     simulate(EVERY_WORKLOAD[name], seed)
 
 

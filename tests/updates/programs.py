@@ -143,7 +143,7 @@ def two_versions(directory: Path) -> tuple[Path, Path]:
 
 
 @dataclass(frozen=True)
-class Said:
+class Output:
     status: int
     text: str
 
@@ -161,12 +161,12 @@ class ProgramNode(NodeProcess):
         self.program = self.directory / "garage-lite"
         shutil.copy2(program, self.program)
 
-    def update(self, *words: str) -> Said:
+    def update(self, *words: str) -> Output:
         """Run `garage-lite update` and return its exit status and output."""
         done = subprocess.run(
             [*self._command(), "update", *words], capture_output=True, text=True, timeout=300
         )
-        return Said(done.returncode, done.stdout + done.stderr)
+        return Output(done.returncode, done.stdout + done.stderr)
 
     def kill(self) -> None:
         """Kill all of the node's processes at once, as a power failure would."""

@@ -82,6 +82,6 @@ def _json(value: dict[str, str]) -> bytes:
     return json.dumps(value).encode()
 
 
-def test_nobody_else_can_bring_one(box: Box) -> None:
+def test_an_update_needs_a_login(box: Box) -> None:
     status, text = box.ask("/api/update", {"Host": box.url.removeprefix("http://")})
     assert status == 401 and "LoginNeeded" in text

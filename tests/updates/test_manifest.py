@@ -123,7 +123,7 @@ def test_the_file_that_confirms_a_new_format_suits_every_older_version() -> None
         select_artifact(UpdateHeader(MANIFEST, product.name, 0), replace(HERE, format=2))
 
 
-def test_who_asks_for_it_may_go_back_but_never_below_the_data() -> None:
+def test_a_requested_downgrade_must_still_read_the_data_format() -> None:
     newer = replace(HERE, version="0.3.0")
     assert select_artifact(UpdateHeader(MANIFEST, "", 0), newer, downgrade=True) == AMD64
     with pytest.raises(UpdateRefused, match="can't read this node's data"):

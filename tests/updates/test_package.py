@@ -18,7 +18,7 @@ from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
-from tests.privileged.host import INSTALLED, SimBox, Twin
+from tests.privileged.host import INSTALLED, SimBox, SimPrivilegedService
 from tests.updates.programs import FOLDER_SCRIPT, KEY, NEW, OLD, make_program, make_update
 from tests.waiting import until
 
@@ -45,7 +45,9 @@ def client(tmp_path: Path, machine: SimBox) -> Iterator[Client]:
     machine.kept = str(kept)
     public, offered = bytes(KEY.verify_key).hex(), str(tmp_path / "state")
     packages = PackageUpgrader(machine, INSTALLED, public, staging_dir=offered, cache_dir=str(kept))
-    twin = Twin(box.caretaker, machine, {os.getuid()}, packages=packages, idle=300)
+    privileged = SimPrivilegedService(
+        box.caretaker, machine, {os.getuid()}, packages=packages, idle=300
+    )
     box.start()
     try:
         box.set_up()
@@ -53,7 +55,7 @@ def client(tmp_path: Path, machine: SimBox) -> Iterator[Client]:
         box.stop()
     finally:
         box.kill()
-        twin.end()
+        privileged.end()
 
 
 def install(client: Client, tmp_path: Path) -> Any:

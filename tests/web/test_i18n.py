@@ -30,7 +30,7 @@ def test_every_language_has_every_text(language: str) -> None:
     assert [key for key in english if placeholders(english[key]) != placeholders(other[key])] == []
 
 
-def test_no_key_is_said_twice() -> None:
+def test_no_key_is_defined_twice() -> None:
     """If two files defined the same key, one would silently override the other."""
     seen: dict[str, Path] = {}
     for path in sorted((DIRECTORY / "en").glob("*.json")):

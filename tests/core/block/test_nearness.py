@@ -14,7 +14,7 @@ from garage_lite.core.ids import NodeId
 NODE = NodeId(b"n" * 32)
 
 
-def test_patience_is_twice_what_is_usual() -> None:
+def test_the_hedge_delay_is_twice_the_usual_latency() -> None:
     nearness = LatencyEstimates()
     assert nearness.hedge_delay_us(NODE, 200_000.0) == 2 * (200_000 + DEFAULT_FIRST_BYTE_US)
     nearness.record_response(NODE, 300_000)
@@ -24,7 +24,7 @@ def test_patience_is_twice_what_is_usual() -> None:
     assert 200_000 <= nearness.hedge_delay_us(NODE, 200_000.0) < 210_000
 
 
-def test_patience_has_bounds() -> None:
+def test_the_hedge_delay_has_bounds() -> None:
     nearness = LatencyEstimates()
     assert nearness.hedge_delay_us(NODE, float("inf")) == HEDGE_DELAY_US_MAX
     nearness.record_response(NODE, 10)
@@ -38,7 +38,7 @@ def test_bands_double() -> None:
     assert nearness.band(NODE, float("inf"), 0) > nearness.band(NODE, 10_000_000.0, 0)
 
 
-def test_who_failed_is_asked_last_until_he_answers_or_time_passes() -> None:
+def test_a_failed_node_is_asked_last_until_it_responds_or_time_passes() -> None:
     nearness = LatencyEstimates()
     nearness.record_failure(NODE, 100)
     assert nearness.band(NODE, 1.0, 101) > nearness.band(NodeId(b"o" * 32), float("inf"), 101)

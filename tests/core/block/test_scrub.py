@@ -62,7 +62,7 @@ def test_a_cancel_gives_the_place_up() -> None:
 
 @pytest.mark.parametrize("phase", list(ScrubPhase))
 @pytest.mark.parametrize("command", ["start", "pause", "resume", "cancel", "dance"])
-def test_commands_that_make_no_sense_are_refused(phase: ScrubPhase, command: str) -> None:
+def test_invalid_commands_are_refused(phase: ScrubPhase, command: str) -> None:
     state = replace(RUNNING, phase=phase).after(command, NOW, RANDOM)
     assert (state is not None) == ((phase, command) in TRANSITIONS)
     if state is not None:

@@ -16,7 +16,7 @@ from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
 
 
-class Neighbourhood:
+class PeerRegistry:
     """Registry of the nodes, and of which ones are disconnected."""
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class Neighbourhood:
 class DirectPeers:
     """The `Peers` port of one node. Payloads pass through msgpack, as on a real link."""
 
-    def __init__(self, all_nodes: Neighbourhood, node: NodeId) -> None:
+    def __init__(self, all_nodes: PeerRegistry, node: NodeId) -> None:
         self._all = all_nodes
         self._node = node
 

@@ -31,7 +31,7 @@ from garage_lite.web.admin.handlers.event_messages import sentence_of
 GOOD = DiskStatus("/data", 50, 100)
 
 
-class House:
+class ThreeNodes:
     """Three nodes that evaluate their observations and read each other's event logs."""
 
     def __init__(self) -> None:
@@ -64,35 +64,35 @@ class House:
         self.look()
 
 
-def test_a_node_that_is_off_is_told_once_though_the_teller_dies() -> None:
-    house = House()
-    house.look()
-    house.off["c"] = house.now_ms
-    house.pass_time(AWAY_SECONDS - 1)
-    assert house.told == [], "a restart is no event"
-    house.pass_time(1)
-    house.pass_time(60)
-    assert house.told == ["a: node_off:c begun"]
-    house.off["a"] = house.now_ms
-    house.pass_time(AWAY_SECONDS)
-    assert house.told[1:] == ["b: node_off:a begun"]
-    del house.off["c"], house.off["a"]
-    house.pass_time(30)
-    house.pass_time(30)
-    assert sorted(house.told[2:]) == ["a: node_off:a ended", "a: node_off:c ended"]
+def test_a_node_that_is_off_is_reported_once_even_if_the_reporter_stops() -> None:
+    trio = ThreeNodes()
+    trio.look()
+    trio.off["c"] = trio.now_ms
+    trio.pass_time(AWAY_SECONDS - 1)
+    assert trio.told == [], "a restart is no event"
+    trio.pass_time(1)
+    trio.pass_time(60)
+    assert trio.told == ["a: node_off:c begun"]
+    trio.off["a"] = trio.now_ms
+    trio.pass_time(AWAY_SECONDS)
+    assert trio.told[1:] == ["b: node_off:a begun"]
+    del trio.off["c"], trio.off["a"]
+    trio.pass_time(30)
+    trio.pass_time(30)
+    assert sorted(trio.told[2:]) == ["a: node_off:a ended", "a: node_off:c ended"]
 
 
 def test_a_dead_node_is_not_back_when_another_restarts() -> None:
     """A node that has just started does not know how long the dead node has been down."""
-    house = House()
-    house.off["c"] = 0
-    house.pass_time(AWAY_SECONDS)
-    house.off["c"] = house.now_ms
-    house.look()
-    assert house.told == ["a: node_off:c begun"]
-    del house.off["c"]
-    house.look()
-    assert house.told[1:] == ["a: node_off:c ended"]
+    trio = ThreeNodes()
+    trio.off["c"] = 0
+    trio.pass_time(AWAY_SECONDS)
+    trio.off["c"] = trio.now_ms
+    trio.look()
+    assert trio.told == ["a: node_off:c begun"]
+    del trio.off["c"]
+    trio.look()
+    assert trio.told[1:] == ["a: node_off:c ended"]
 
 
 def test_nodes_that_start_together_after_a_day_are_not_called_off() -> None:
@@ -103,41 +103,41 @@ def test_nodes_that_start_together_after_a_day_are_not_called_off() -> None:
 
 
 def test_each_node_speaks_for_its_disks_and_its_clock() -> None:
-    house = House()
-    house.more["b"] = {
+    trio = ThreeNodes()
+    trio.more["b"] = {
         "disks": (replace(GOOD, failed="I/O error"),),
         "metadata_failed": "I/O error",
         "skew_seconds": -3600,
     }
-    house.look()
-    house.look()
-    assert house.told == [
+    trio.look()
+    trio.look()
+    assert trio.told == [
         "b: metadata_failed:b begun", "b: disk_failed:b begun", "b: clock_wrong:b begun",
     ]  # fmt: skip
-    house.more = {}
-    house.look()
-    assert len(house.told) == 6 and all("ended" in told for told in house.told[3:])
+    trio.more = {}
+    trio.look()
+    assert len(trio.told) == 6 and all("ended" in told for told in trio.told[3:])
 
 
 def test_a_clock_that_holds_writes_is_told_by_others_and_ended_by_its_node() -> None:
-    house = House()
+    trio = ThreeNodes()
 
     def nodes(ahead: float | None) -> tuple[NodeObservation, ...]:
         return tuple(
             NodeObservation(node, f"{node}-1", True, None, ahead if node == "b" else None)
-            for node in house.logs
+            for node in trio.logs
         )
 
-    house.more = {node: {"nodes": nodes(7200)} for node in "ac"}
-    house.more["b"] = {"clock_holds_writes": True, "skew_seconds": 7200}
-    house.look()
-    house.look()
-    assert house.told == ["a: clock_wrong:b begun"]
-    (event,) = house.logs["a"]
+    trio.more = {node: {"nodes": nodes(7200)} for node in "ac"}
+    trio.more["b"] = {"clock_holds_writes": True, "skew_seconds": 7200}
+    trio.look()
+    trio.look()
+    assert trio.told == ["a: clock_wrong:b begun"]
+    (event,) = trio.logs["a"]
     assert event.about.detail == {"name": "b-1", "seconds": 7200}
-    house.more = {}
-    house.look()
-    assert house.told[1:] == ["b: clock_wrong:b ended"]
+    trio.more = {}
+    trio.look()
+    assert trio.told[1:] == ["b: clock_wrong:b ended"]
 
 
 def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
@@ -156,47 +156,49 @@ def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
         ([4, 8, 20], ["disk_full begun", "disk_low begun", "disk_full ended", "disk_low ended"]),
     ],
 )
-def test_space_that_wavers_is_no_row_of_events(free: list[int], told: list[str]) -> None:
-    house = House()
+def test_fluctuating_free_space_causes_no_series_of_events(
+    free: list[int], told: list[str]
+) -> None:
+    trio = ThreeNodes()
     for percent in free:
-        house.more["a"] = {"disks": (GOOD, DiskStatus("/small", percent, 100))}
-        house.pass_time(60)
-    assert house.told == [f"a: {each.replace(' ', ':a ')}" for each in told]
+        trio.more["a"] = {"disks": (GOOD, DiskStatus("/small", percent, 100))}
+        trio.pass_time(60)
+    assert trio.told == [f"a: {each.replace(' ', ':a ')}" for each in told]
 
 
 def test_damaged_blocks_are_told_once_a_day() -> None:
-    house = House()
+    trio = ThreeNodes()
     for count in range(1, 49):
-        house.more["c"] = {"damaged_blocks": count}
-        house.pass_time(REPEAT_INTERVAL_MS // 1000 // 24)
-    assert house.told == ["c: blocks_damaged:c noticed"] * 2
-    house.pass_time(REPEAT_INTERVAL_MS // 1000)
-    assert len(house.told) == 3
-    house.pass_time(REPEAT_INTERVAL_MS // 1000)
-    assert len(house.told) == 3, "no more were found"
+        trio.more["c"] = {"damaged_blocks": count}
+        trio.pass_time(REPEAT_INTERVAL_MS // 1000 // 24)
+    assert trio.told == ["c: blocks_damaged:c noticed"] * 2
+    trio.pass_time(REPEAT_INTERVAL_MS // 1000)
+    assert len(trio.told) == 3
+    trio.pass_time(REPEAT_INTERVAL_MS // 1000)
+    assert len(trio.told) == 3, "no more were found"
 
 
 def test_missing_blocks_are_no_news_while_a_node_is_off_that_may_have_them() -> None:
-    house = House()
-    house.off["a"] = 0
-    house.more["c"] = {"missing_blocks": 3}
-    house.pass_time(10)
-    assert house.told == []
-    del house.off["a"]
-    house.pass_time(10)
-    assert house.told == ["c: blocks_missing:c begun"]
-    house.off["a"] = house.now_ms
-    house.pass_time(10)
-    house.more["c"] = {}
-    house.pass_time(10)
-    assert house.told == ["c: blocks_missing:c begun", "c: blocks_missing:c ended"]
+    trio = ThreeNodes()
+    trio.off["a"] = 0
+    trio.more["c"] = {"missing_blocks": 3}
+    trio.pass_time(10)
+    assert trio.told == []
+    del trio.off["a"]
+    trio.pass_time(10)
+    assert trio.told == ["c: blocks_missing:c begun"]
+    trio.off["a"] = trio.now_ms
+    trio.pass_time(10)
+    trio.more["c"] = {}
+    trio.pass_time(10)
+    assert trio.told == ["c: blocks_missing:c begun", "c: blocks_missing:c ended"]
 
 
 def test_a_stuck_layout_names_whom_it_waits_for() -> None:
-    house = House()
-    house.more["a"] = {"blocking_nodes": ("c",), "layout_version": 7}
-    house.look()
-    (event,) = house.logs["a"]
+    trio = ThreeNodes()
+    trio.more["a"] = {"blocking_nodes": ("c",), "layout_version": 7}
+    trio.look()
+    (event,) = trio.logs["a"]
     assert event.about.detail == {"name": "c-1", "version": 7}
 
 

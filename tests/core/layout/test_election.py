@@ -35,7 +35,7 @@ def test_a_ballot_is_promised_once() -> None:
     assert Vote(4).for_version(5) == Vote(5) and vote.for_version(1) == vote
 
 
-def test_those_who_stay_decide() -> None:
+def test_the_remaining_nodes_decide() -> None:
     roles = {node(n): NodeRole("a", GB) for n in (1, 2, 3)}
     current = compute(1, Parameters(2), roles, None)
     planned = compute(2, Parameters(2), {n: roles[n] for n in (node(1), node(3))}, current)

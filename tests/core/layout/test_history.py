@@ -217,7 +217,7 @@ def test_a_dead_node_with_a_role_blocks_the_change_even_after_it_was_skipped():
     assert known.obstacles([node(3)]) == {node(3): Obstacle.ROLE}
 
 
-def test_a_node_that_reaches_hardly_anybody_offers_to_skip_nobody():
+def test_a_node_that_reaches_few_peers_offers_to_skip_none():
     known = grown(three_zones().pruned(), 4)
     assert set(known.obstacles([node(2), node(3), node(4)]).values()) == {Obstacle.ROLE}
 
@@ -236,7 +236,7 @@ def test_few_retired_versions_are_kept() -> None:
     assert numbers[-1] == known.current.number - 1
 
 
-def test_whoever_is_far_behind_adopts_the_newer_history() -> None:
+def test_a_node_that_is_far_behind_adopts_the_newer_history() -> None:
     old = three_zones()
     new = newest_alone(grown(old, 4, 5, 6))
     assert [version.number for version in old.merge(new).active] == [4]

@@ -47,7 +47,7 @@ def test_the_single_origin_that_asked_is_answered() -> None:
     assert allowed(document, PAGE, "PUT") is None
 
 
-def test_a_lone_star_answers_star_and_trusts_nobody_with_credentials() -> None:
+def test_a_wildcard_origin_is_answered_with_a_wildcard_and_no_credentials() -> None:
     found = dict(allowed(one(origins=["*"]), PAGE, "GET") or [])
     assert found[ORIGIN] == "*"
     assert CREDENTIALS not in found

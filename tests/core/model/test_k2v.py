@@ -85,7 +85,7 @@ def test_merge_is_a_join(a: Item, b: Item, c: Item) -> None:
 
 
 @given(items, items)
-def test_who_has_read_a_merge_has_seen_both(a: Item, b: Item) -> None:
+def test_the_token_of_a_merge_covers_both_writes(a: Item, b: Item) -> None:
     context = a.merge(b).context
     assert not a.newer_than(context) and not b.newer_than(context)
     assert context == merge_contexts(a.context, b.context)

@@ -248,7 +248,7 @@ def test_i4_bytes_written_long_ago_are_read_as_they_were_meant(name: str) -> Non
 
 
 @pytest.mark.parametrize("name", KEPT)
-def test_i4_whoever_reads_them_writes_the_same_bytes(name: str) -> None:
+def test_i4_decoding_and_encoding_gives_the_same_bytes(name: str) -> None:
     """Nodes that upgrade an old row at different times must end up with identical bytes."""
     meant, decode, written = KEPT[name]
     assert encoded(name, decode(bytes.fromhex(written))) == encoded(name, meant)

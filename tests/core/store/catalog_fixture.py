@@ -21,7 +21,7 @@ from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
 
 @dataclass
-class Office:
+class CatalogServices:
     """The bucket and access key services, with their tables and catalog cache."""
 
     disk: TablesOnDisk
@@ -48,10 +48,10 @@ class Office:
 
 
 @pytest.fixture
-async def office(tmp_path: Path) -> AsyncIterator[Office]:
+async def services(tmp_path: Path) -> AsyncIterator[CatalogServices]:
     disk = await TablesOnDisk.open(tmp_path)
     catalog = await CatalogCache.load(disk.tables)
-    yield Office(
+    yield CatalogServices(
         disk,
         catalog,
         Buckets(disk.tables, disk.clock, SystemEntropy(), holds_items=no_k2v_items),

@@ -23,7 +23,7 @@ from tests.core.tables_on_disk import TablesOnDisk
 
 
 @dataclass
-class Desk:
+class TokenSetup:
     disk: TablesOnDisk
     catalog: CatalogCache
     tokens: AdminTokens
@@ -32,7 +32,7 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+async def setup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TokenSetup]:
     disk = await TablesOnDisk.open(tmp_path)
     catalog = await CatalogCache.load(disk.tables)
     hashed: list[bytes] = []
@@ -46,105 +46,111 @@ async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     verbs = AdminTokens(
         disk.tables, catalog, PasswordHasher(MemoryBudget(24 * MIB)), disk.clock, SystemEntropy()
     )
-    yield Desk(disk, catalog, verbs, hashed)
+    yield TokenSetup(disk, catalog, verbs, hashed)
     await disk.close()
 
 
-async def test_a_new_token_opens_and_its_secret_is_kept_nowhere(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange(name="ui"))
+async def test_a_new_token_opens_and_its_secret_is_kept_nowhere(setup: TokenSetup) -> None:
+    token, text = await setup.tokens.create(TokenChange(name="ui"))
     assert re.fullmatch(r"[0-9a-f]{24}\.[A-Za-z0-9_-]{43}", text)
     assert text.startswith(token.id) and token.hashed.startswith("$argon2id$v=19$m=16384,t=2,p=1$")
     assert token.scope.value == ["*"] and token.expiration_ms.value is None
-    assert await desk.tokens.verify(text) == token == desk.catalog.admin_token(token.id)
-    (row,) = (await desk.disk.rows(Table.TOKEN)).values()
+    assert await setup.tokens.verify(text) == token == setup.catalog.admin_token(token.id)
+    (row,) = (await setup.disk.rows(Table.TOKEN)).values()
     assert text[25:].encode() not in row and text not in repr(token)
 
 
-async def test_a_wrong_secret_opens_nothing_however_often_the_right_one_did(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange())
-    await desk.tokens.verify(text)
+async def test_a_wrong_secret_opens_nothing_however_often_the_right_one_did(
+    setup: TokenSetup,
+) -> None:
+    token, text = await setup.tokens.create(TokenChange())
+    await setup.tokens.verify(text)
     wrong = text[:-1] + ("A" if text[-1] != "A" else "B")
     for each in (wrong, token.id, f"{token.id}.", text + "x", text + " ", "", ".", "é" * 68):
-        assert await desk.tokens.verify(each) is None
-    assert desk.hashed == [text.encode(), wrong.encode()], "what can't be right costs nothing"
+        assert await setup.tokens.verify(each) is None
+    assert setup.hashed == [text.encode(), wrong.encode()], "what can't be right costs nothing"
 
 
-async def test_a_token_is_hashed_once_until_it_changes(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange())
-    assert desk.tokens.verify_cached(text) is None
+async def test_a_token_is_hashed_once_until_it_changes(setup: TokenSetup) -> None:
+    token, text = await setup.tokens.create(TokenChange())
+    assert setup.tokens.verify_cached(text) is None
     for _ in range(3):
-        assert await desk.tokens.verify(text) == token
-    assert len(desk.hashed) == 1 and desk.tokens.verify_cached(text) == token
-    await desk.tokens.delete(token.id)
-    assert desk.tokens.verify_cached(text) is None and await desk.tokens.verify(text) is None
-    assert len(desk.hashed) == 1, "what is deleted is not even tried"
+        assert await setup.tokens.verify(text) == token
+    assert len(setup.hashed) == 1 and setup.tokens.verify_cached(text) == token
+    await setup.tokens.delete(token.id)
+    assert setup.tokens.verify_cached(text) is None and await setup.tokens.verify(text) is None
+    assert len(setup.hashed) == 1, "what is deleted is not even tried"
 
 
-async def test_many_who_show_it_at_once_cost_one_hash(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange())
-    shown = await asyncio.gather(*(desk.tokens.verify(text) for _ in range(50)))
-    assert shown == [token] * 50 and len(desk.hashed) == 1
+async def test_concurrent_uses_of_a_token_cost_one_hash(setup: TokenSetup) -> None:
+    token, text = await setup.tokens.create(TokenChange())
+    shown = await asyncio.gather(*(setup.tokens.verify(text) for _ in range(50)))
+    assert shown == [token] * 50 and len(setup.hashed) == 1
 
 
-async def test_memory_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_memory_is_bounded(setup: TokenSetup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(admin_tokens, "TOKENS_REMEMBERED_MAX", 1)
-    first, second = [(await desk.tokens.create(TokenChange()))[1] for _ in range(2)]
+    first, second = [(await setup.tokens.create(TokenChange()))[1] for _ in range(2)]
     for text in (first, second):
-        assert await desk.tokens.verify(text) is not None
+        assert await setup.tokens.verify(text) is not None
     assert (
-        desk.tokens.verify_cached(first) is None and desk.tokens.verify_cached(second) is not None
+        setup.tokens.verify_cached(first) is None and setup.tokens.verify_cached(second) is not None
     )
 
 
-async def test_an_expired_token_opens_nothing(desk: Desk) -> None:
-    now_ms = desk.disk.clock.now_ms()
-    _, text = await desk.tokens.create(TokenChange(expires=True, expiration_ms=now_ms + 10))
-    assert await desk.tokens.verify(text) is not None
-    desk.disk.clock.us += 10_000
-    assert await desk.tokens.verify(text) is None and desk.tokens.verify_cached(text) is None
-    await desk.tokens.update(text[:24], TokenChange(expires=True))
-    assert await desk.tokens.verify(text) is not None
+async def test_an_expired_token_opens_nothing(setup: TokenSetup) -> None:
+    now_ms = setup.disk.clock.now_ms()
+    _, text = await setup.tokens.create(TokenChange(expires=True, expiration_ms=now_ms + 10))
+    assert await setup.tokens.verify(text) is not None
+    setup.disk.clock.us += 10_000
+    assert await setup.tokens.verify(text) is None and setup.tokens.verify_cached(text) is None
+    await setup.tokens.update(text[:24], TokenChange(expires=True))
+    assert await setup.tokens.verify(text) is not None
 
 
-async def test_changes_and_scopes(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange(name="a", scope=["ListKeys"]))
+async def test_changes_and_scopes(setup: TokenSetup) -> None:
+    token, text = await setup.tokens.create(TokenChange(name="a", scope=["ListKeys"]))
     assert token.allows("ListKeys") and not token.allows("CreateKey")
-    await desk.tokens.update(token.id, TokenChange(name="b", scope=["Metrics", "UpdateAdminToken"]))
-    changed = await desk.tokens.verify(text)
+    await setup.tokens.update(
+        token.id, TokenChange(name="b", scope=["Metrics", "UpdateAdminToken"])
+    )
+    changed = await setup.tokens.verify(text)
     assert changed is not None and changed.name.value == "b"
     assert changed.allows("CreateKey"), "who can change tokens can change his own"
     for token_id in ("ab" * 12, "", "ü"):
         with pytest.raises(NoSuchAdminToken):
-            await desk.tokens.update(token_id, TokenChange(name="x"))
+            await setup.tokens.update(token_id, TokenChange(name="x"))
         with pytest.raises(NoSuchAdminToken):
-            await desk.tokens.delete(token_id)
+            await setup.tokens.delete(token_id)
 
 
-async def test_a_deleted_token_is_gone_also_after_a_restart(desk: Desk) -> None:
-    token, text = await desk.tokens.create(TokenChange())
-    kept, _ = await desk.tokens.create(TokenChange(name="kept"))
-    await desk.tokens.delete(token.id)
+async def test_a_deleted_token_is_gone_also_after_a_restart(setup: TokenSetup) -> None:
+    token, text = await setup.tokens.create(TokenChange())
+    kept, _ = await setup.tokens.create(TokenChange(name="kept"))
+    await setup.tokens.delete(token.id)
     with pytest.raises(NoSuchAdminToken):
-        await desk.tokens.delete(token.id)
-    again = await CatalogCache.load(desk.disk.tables)
-    assert again.admin_tokens() == [kept] == desk.catalog.admin_tokens()
+        await setup.tokens.delete(token.id)
+    again = await CatalogCache.load(setup.disk.tables)
+    assert again.admin_tokens() == [kept] == setup.catalog.admin_tokens()
     assert again.admin_token(token.id) is None
 
 
-async def test_find_by_prefix_or_name(desk: Desk) -> None:
-    token, _ = await desk.tokens.create(TokenChange(name="Dashboard"))
-    assert desk.tokens.find("dashboard") == desk.tokens.find(token.id[:8].upper()) == token
-    await desk.tokens.create(TokenChange(name="dashboard"))
+async def test_find_by_prefix_or_name(setup: TokenSetup) -> None:
+    token, _ = await setup.tokens.create(TokenChange(name="Dashboard"))
+    assert setup.tokens.find("dashboard") == setup.tokens.find(token.id[:8].upper()) == token
+    await setup.tokens.create(TokenChange(name="dashboard"))
     for pattern, count in (("dashboard", 2), ("nothing", 0), ("", 0)):
         with pytest.raises(InvalidArgument, match=f"{count} matching admin tokens"):
-            desk.tokens.find(pattern)
+            setup.tokens.find(pattern)
 
 
-async def test_there_is_an_end_to_tokens(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_there_is_an_end_to_tokens(
+    setup: TokenSetup, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(admin_tokens, "ADMIN_TOKENS_MAX", 1)
-    await desk.tokens.create(TokenChange())
+    await setup.tokens.create(TokenChange())
     with pytest.raises(InvalidArgument, match="too many"):
-        await desk.tokens.create(TokenChange())
+        await setup.tokens.create(TokenChange())
 
 
 # --- password hashing
@@ -168,7 +174,9 @@ async def test_one_hash_at_a_time_within_the_budget(monkeypatch: pytest.MonkeyPa
     assert await slow.make(b"x") == "hash"
 
 
-async def test_who_leaves_does_not_free_what_is_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_cancelled_caller_does_not_free_memory_that_is_in_use(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     budget = MemoryBudget(24 * MIB)
     begun, end = asyncio.Event(), asyncio.Event()
 

@@ -197,7 +197,7 @@ def test_each_row_that_an_object_needs_is_missed() -> None:
 
 
 @given(st.integers(0, 1 << 20), st.integers(0, 7))
-def test_a_spoilt_row_is_told_and_never_stops_the_check(place: int, bit: int) -> None:
+def test_a_damaged_row_is_reported_and_never_stops_the_check(place: int, bit: int) -> None:
     rows = sound_rows()
     full = sorted(key for key, value in rows.items() if value)
     key = full[place % len(full)]

@@ -39,7 +39,9 @@ HOUR, DAY = 3_600_000_000, 86_400_000_000
         (FLOOR, [INSANE_US + 1, INSANE_US + 1], 0, ClockState.INSANE),
     ],
 )
-def test_judgements(now_us: int, skews: list[int], waited_us: int, state: ClockState) -> None:
+def test_the_state_of_a_clock(
+    now_us: int, skews: list[int], waited_us: int, state: ClockState
+) -> None:
     found = assess_clock(now_us, FLOOR, skews, waited_us)
     assert found.state is state
     assert found.allows_writes == (state in (ClockState.GOOD, ClockState.SKEWED))

@@ -113,7 +113,7 @@ def test_a_receiver_holds_one_frame_at_most() -> None:
 
 
 @pytest.mark.parametrize("way", ciphers())
-def test_frames_become_wide_amid_the_stream(way: LinkCipher) -> None:
+def test_frames_become_wide_in_mid_stream(way: LinkCipher) -> None:
     sender, receiver = pair()
     assert receiver.feed(sender.seal(b"before")) == [b"before"]
     with pytest.raises(ValueError):

@@ -42,7 +42,7 @@ def test_told_and_read(a: Members) -> None:
 
 
 @given(members, members)
-def test_a_removal_is_not_undone_by_who_does_not_know_of_it(a: Members, b: Members) -> None:
+def test_a_removal_is_not_undone_by_a_node_that_missed_it(a: Members, b: Members) -> None:
     known = a.merge(b)
     removed = known.with_status(A, MemberStatus.REMOVED)
     assert removed.merge(known).status(A) is MemberStatus.REMOVED
@@ -50,7 +50,7 @@ def test_a_removal_is_not_undone_by_who_does_not_know_of_it(a: Members, b: Membe
     assert removed.merge(again).status(A) is MemberStatus.ADMITTED
 
 
-def test_who_is_admitted() -> None:
+def test_which_nodes_are_admitted() -> None:
     nobody = Members()
     assert nobody.admits(A, AdmissionMode.SECRET)
     assert not nobody.admits(A, AdmissionMode.EXPLICIT)

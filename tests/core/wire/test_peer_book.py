@@ -49,7 +49,7 @@ def test_news_is_dialled_at_once_or_after_the_other_had_its_chance(book: PeerBoo
     assert book.next_due_ms() == NOW
 
 
-def test_who_is_configured_is_dialled_at_once(book: PeerBook) -> None:
+def test_a_configured_peer_is_dialled_at_once(book: PeerBook) -> None:
     book.learn(LOW, place(2), AddressSource.CONFIGURED, NOW)
     assert book.due(NOW) == [LOW]
 
@@ -119,7 +119,7 @@ def test_the_freshest_addresses_are_kept(book: PeerBook) -> None:
     assert not book.learn(HIGH, place(100), AddressSource.GOSSIPED, NOW), "staler than all"
 
 
-def test_strangers_do_not_crowd_out_who_is_linked_or_configured(book: PeerBook) -> None:
+def test_unknown_peers_do_not_displace_linked_or_configured_ones(book: PeerBook) -> None:
     book.learn(LOW, place(1), AddressSource.CONFIGURED, NOW)
     book.linked(HIGH, [], NOW)
     for number in range(2 * PEERS_MAX):
@@ -130,7 +130,7 @@ def test_strangers_do_not_crowd_out_who_is_linked_or_configured(book: PeerBook) 
     assert HIGH in book.nodes
 
 
-def test_gossip_tells_of_who_was_seen_and_how_long_ago(book: PeerBook) -> None:
+def test_gossip_lists_the_peers_that_were_seen_and_how_long_ago(book: PeerBook) -> None:
     book.learn(LOW, place(1), AddressSource.CONFIGURED, NOW)
     book.learn(HIGH, place(2), AddressSource.CONFIGURED, NOW)
     book.linked(HIGH, [place(2)], NOW)
@@ -150,7 +150,7 @@ def test_gossip_travels_and_then_is_no_news(book: PeerBook) -> None:
     assert other.due(77) == [HIGH]
 
 
-def test_gossip_about_who_may_not_be_known_is_dropped(book: PeerBook) -> None:
+def test_gossip_about_a_peer_that_is_not_allowed_is_dropped(book: PeerBook) -> None:
     told = [[HIGH, 0, [[str(place(1)), 0]]], [ME, 0, [[str(place(2)), 0]]]]
     assert not book.merge(told, NOW, lambda node: node != HIGH)
     assert not book.nodes

@@ -29,7 +29,7 @@ HOUR_US = HOUR_MS * 1000
 KEY, VALUE = b"\x10\x00row", b"value"
 
 
-class Chance:
+class MaximumJitter:
     """An entropy source that always gives an interval the maximum jitter."""
 
     def token(self, length: int) -> bytes:
@@ -64,7 +64,7 @@ async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> No
     snapshots = tmp_path / "elsewhere"
     store = await opened(tmp_path / "meta", snapshots)
     clock = TestClock()
-    worker = SnapshotWorker(store, clock, Chance(), HOUR_MS)
+    worker = SnapshotWorker(store, clock, MaximumJitter(), HOUR_MS)
     assert await worker.work() == IDLE and names(snapshots) == []
     clock.us += HOUR_US // 2
     taken = []
@@ -88,7 +88,7 @@ async def test_a_failure_is_shown_and_tried_again(tmp_path: Path) -> None:
     snapshots.write_text("")
     store = await opened(tmp_path / "meta", snapshots)
     clock = TestClock()
-    worker = SnapshotWorker(store, clock, Chance(), HOUR_MS)
+    worker = SnapshotWorker(store, clock, MaximumJitter(), HOUR_MS)
     clock.us += HOUR_US // 2
     with pytest.raises(StorageFailed, match="snapshot could not be made"):
         await worker.work()

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from tests.durability.load import Owed, Writer, settle
+from tests.durability.load import ValidStates, Writer, settle
 from tests.services.backup.machine import BUCKET, examples
 from tests.waiting import until
 
@@ -19,9 +19,9 @@ class RecordingWriter(Writer):
     """A writer that also collects every state that its keys have while it runs."""
 
     def __init__(self, machine):
-        owed = {f"busy{number}": Owed() for number in range(8)}
+        owed = {f"busy{number}": ValidStates() for number in range(8)}
         super().__init__("writer", machine.client(), BUCKET, owed)
-        self.ever = {key: Owed() for key in owed}
+        self.ever = {key: ValidStates() for key in owed}
 
     def _change(self, key, state, act):
         self.ever[key].states.add(state)
@@ -39,7 +39,7 @@ def overwrites_and_deletes(machine):
     def check():
         assert {key: machine.call("GET", key) for key in quiet} == quiet
         with contextlib.closing(machine.client()) as client:
-            allowed = {key: Owed(set(owed.states)) for key, owed in writer.ever.items()}
+            allowed = {key: ValidStates(set(owed.states)) for key, owed in writer.ever.items()}
             assert settle(client, BUCKET, allowed) == []
         machine.call("PUT", "afterwards", bytes(5000))
 

@@ -17,7 +17,7 @@ from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 
 T = TypeVar("T")
 
@@ -31,8 +31,8 @@ def run_on(test: Callable[[Cluster], Coroutine[Any, Any, None]], *, seed: int = 
     loop = SimLoop(seed)
 
     async def main() -> None:
-        weather = Weather(delay=ROUND_TRIP / 2, jitter=0)
-        cluster = Cluster(loop, seed, weather=weather, block_bytes=1 << 20)
+        link_conditions = LinkConditions(delay=ROUND_TRIP / 2, jitter=0)
+        cluster = Cluster(loop, seed, link_conditions=link_conditions, block_bytes=1 << 20)
         await cluster.start()
         rows = [
             Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())

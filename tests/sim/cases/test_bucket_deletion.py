@@ -214,7 +214,7 @@ async def left_behind(node: Node) -> set[bytes]:
     return node.tables.registers.undecided_registers()
 
 
-def test_who_gives_up_and_who_deletes_exclude_each_other() -> None:
+def test_abandoning_and_completing_a_deletion_exclude_each_other() -> None:
     async def test(cluster: Cluster) -> None:
         bucket = await made(cluster, "bucket")
 

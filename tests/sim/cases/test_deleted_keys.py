@@ -30,7 +30,7 @@ from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop
-from tests.sim.harness.network import SimNetwork, Weather
+from tests.sim.harness.network import LinkConditions, SimNetwork
 
 DELETED = 6000
 
@@ -67,8 +67,8 @@ def run_on(test: Callable[[Cluster], Awaitable[None]], nodes: int, gateways: int
     loop = SimLoop(1)
 
     async def main() -> None:
-        weather = Weather(delay=ROUND_TRIP / 2, jitter=0)
-        cluster = Cluster(loop, 1, nodes, nodes, spare=gateways, weather=weather)
+        link_conditions = LinkConditions(delay=ROUND_TRIP / 2, jitter=0)
+        cluster = Cluster(loop, 1, nodes, nodes, spare=gateways, link_conditions=link_conditions)
         await cluster.start()
         rows = [Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())]
         await at(cluster, 0, lambda node: node.tables.write(rows))

@@ -88,7 +88,7 @@ def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
     """The links stay up but the nodes do not respond, so each request must end at its deadline."""
 
     async def test(cluster: Cluster) -> None:
-        cluster.network.weather = replace(cluster.network.weather, patience=1e6)
+        cluster.network.link_conditions = replace(cluster.network.link_conditions, patience=1e6)
         await put(cluster, 0, b"0", None)
         for number in (1, 2):
             cluster.freeze(number)

@@ -34,7 +34,7 @@ def test_small_blocks_travel_side_by_side() -> None:
 
 
 def test_a_page_of_objects_that_a_node_has_missed(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def mended(node: Node) -> None:
+    async def check_repaired(node: Node) -> None:
         for number in (0, 200, 399):
             version = await node.objects.head(BUCKET.id, b"%d" % number)
             held = node.tables.durable().get(inline_row(BUCKET.id, version.id))
@@ -47,7 +47,7 @@ def test_a_page_of_objects_that_a_node_has_missed(monkeypatch: pytest.MonkeyPatc
         await asyncio.sleep(5)
         page = await within(5, cluster, lambda node: node.listing.objects(BUCKET.id))
         assert len(page.entries) == 400
-        await within(3, cluster, mended)
+        await within(3, cluster, check_repaired)
 
     monkeypatch.setattr(AntiEntropyWorker, "_plan", lambda self: None)
     run_on(test)
@@ -86,7 +86,7 @@ def test_a_copied_part_does_not_cross_the_lines_again() -> None:
         await at(cluster, 2, lambda node: put_many(node, 1, 20 << 20))
         request = CopyPartRequest(CopySource(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
         source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
-        cluster.network.weather.bytes_per_second = 1e6
+        cluster.network.link_conditions.bytes_per_second = 1e6
         await within(3, cluster, lambda node: node.copies.copy_part(request, source))
 
     run_on(test)
@@ -129,7 +129,7 @@ def test_the_blocks_of_deleted_objects_are_let_go_side_by_side() -> None:
     run_on(test)
 
 
-def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
+def test_resync_does_not_pause_for_time_spent_on_the_network() -> None:
     async def test(cluster: Cluster) -> None:
         behind = cluster.nodes[2]
         await behind.stop()

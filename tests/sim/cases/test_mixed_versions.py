@@ -59,7 +59,7 @@ def test_a_row_of_a_newer_format_is_refused_and_nothing_is_lost() -> None:
 
 
 @pytest.mark.parametrize("newer", [0, 1])
-def test_who_says_more_than_others_know_is_understood(newer: int) -> None:
+def test_a_node_that_sends_unknown_fields_is_understood(newer: int) -> None:
     async def test(cluster: Cluster) -> None:
         with saying_more({cluster.nodes[newer].id}) as called:
             await write_everywhere(cluster)

@@ -49,7 +49,7 @@ def test_the_time_of_a_block_on_the_line_is_saved_if_a_peer_knows_offers(
     older: tuple[int, ...], seconds: float
 ) -> None:
     async def test(cluster: Cluster) -> None:
-        cluster.network.weather.bytes_per_second = len(CONTENT) / LINE_SECONDS
+        cluster.network.link_conditions.bytes_per_second = len(CONTENT) / LINE_SECONDS
         for number in older:
             del running(cluster)[number].cluster.endpoints.handlers[OFFER]
         begun = cluster.loop.time()

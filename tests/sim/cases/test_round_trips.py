@@ -32,7 +32,7 @@ from tests.core.store.world import Bytes
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 
 T = TypeVar("T")
 
@@ -44,8 +44,10 @@ class Far:
     """Three nodes with high latency between them. Requests go to the first by default."""
 
     def __init__(self, loop: SimLoop, copies: int = 3) -> None:
-        weather = Weather(delay=ROUND_TRIP / 2, jitter=0)
-        self.cluster = Cluster(loop, 7, copies=copies, weather=weather, block_bytes=1 << 20)
+        link_conditions = LinkConditions(delay=ROUND_TRIP / 2, jitter=0)
+        self.cluster = Cluster(
+            loop, 7, copies=copies, link_conditions=link_conditions, block_bytes=1 << 20
+        )
         self.costs: dict[str, float] = {}
 
     async def start(self) -> None:

@@ -31,7 +31,7 @@ from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, run
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 from tests.sim.workloads.directed import met
 from tests.sim.workloads.versioning import (
     KEY,
@@ -98,9 +98,14 @@ def play(act: Callable[[Scene], Awaitable[None]], nodes: int = 3, seed: int = 5)
     async def main() -> None:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, SimLoop)
-        weather = Weather(delay=0.1, jitter=0)
+        link_conditions = LinkConditions(delay=0.1, jitter=0)
         cluster = Cluster(
-            loop, seed, nodes=nodes, copies=nodes, weather=weather, block_bytes=1 << 20
+            loop,
+            seed,
+            nodes=nodes,
+            copies=nodes,
+            link_conditions=link_conditions,
+            block_bytes=1 << 20,
         )
         await cluster.start()
         scene = Scene(cluster)
@@ -223,7 +228,7 @@ def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -
 
 
 @pytest.mark.parametrize("verb", [put_small, delete])
-def test_a_change_that_did_not_get_far_is_finished_by_whoever_meets_it(verb: Verb) -> None:
+def test_an_interrupted_change_is_finished_by_the_node_that_finds_it(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
         enabled = Lww(scene.cluster.nodes[0].clock.now_us(), int(Versioning.ENABLED))
         row = Update(bucket_state_row(scene.before.id), BucketState(enabled).encode())

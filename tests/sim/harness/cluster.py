@@ -33,7 +33,7 @@ from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimClock, SimEntropy, SimLoop
-from tests.sim.harness.network import SimNetwork, SimPeers, Weather
+from tests.sim.harness.network import LinkConditions, SimNetwork, SimPeers
 from tests.waiting import until_async
 
 T = TypeVar("T")
@@ -241,7 +241,7 @@ class Cluster:
         copies: int = 3,
         *,
         spare: int = 0,
-        weather: Weather | None = None,
+        link_conditions: LinkConditions | None = None,
         block_bytes: int = 4096,
         mode: str = "consistent",
     ) -> None:
@@ -253,7 +253,7 @@ class Cluster:
         self.pack_bytes = PACK_BLOCKS * block_bytes
         self.mode = mode
         self.random = random.Random(f"cluster {seed}")
-        self.network = SimNetwork(loop, weather or Weather())
+        self.network = SimNetwork(loop, link_conditions or LinkConditions())
         self.nodes = [SimNode(self, number) for number in range(nodes + spare)]
         self._laid_out = nodes
 
@@ -330,7 +330,7 @@ class Cluster:
         inside = self.ids(numbers)
         self.network.isolate(inside, [node.id for node in self.nodes if node.id not in inside])
 
-    def deafen(self, number: int) -> None:
+    def block_incoming(self, number: int) -> None:
         """Create a one-way partition in which the node can send but receives nothing."""
         others = [node.id for node in self.nodes if node.number != number]
         self.network.cut(others, [self.nodes[number].id])
@@ -367,7 +367,7 @@ class Cluster:
         """Clear all faults: heal the network, stop injecting disk errors, and start every node."""
         self.thaw()
         self.network.slowness.clear()
-        self.network.weather = Weather()
+        self.network.link_conditions = LinkConditions()
         self.network.heal()
         for node in self.nodes:
             node.files.fail_if(None)

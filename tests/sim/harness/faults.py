@@ -17,18 +17,18 @@ from typing import Any, Final
 from garage_lite.core.errors import GarageLiteError
 from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 
 DAY_US: Final = 86_400_000_000
 
-Trouble = Callable[["Troublemaker"], Coroutine[Any, Any, None]]
+Trouble = Callable[["FaultInjector"], Coroutine[Any, Any, None]]
 
 
-def weather(seed: int, *, fair: bool) -> Weather:
+def link_conditions(seed: int, *, fair: bool) -> LinkConditions:
     """Return the network conditions of a run, which are usually good and sometimes unreliable."""
     chance = random.Random(f"weather {seed}")
     foul = chance.random() < 0.4 and not fair
-    return Weather(
+    return LinkConditions(
         delay=chance.choice((0.0005, 0.01, 0.1)),
         jitter=chance.choice((0.0005, 0.01, 0.1)),
         retransmission=0.02 if foul else 0.0,
@@ -41,7 +41,7 @@ def weather(seed: int, *, fair: bool) -> Weather:
 
 
 @dataclass
-class Troublemaker:
+class FaultInjector:
     """A task that injects random faults until `enough` is set."""
 
     cluster: Cluster
@@ -75,7 +75,7 @@ class Troublemaker:
         await asyncio.sleep(self.random.choice((0.05, 0.5, 3.0, 12.0)) * self.random.random())
 
 
-async def partition(maker: Troublemaker) -> None:
+async def partition(maker: FaultInjector) -> None:
     numbers = list(range(len(maker.cluster.nodes)))
     maker.random.shuffle(numbers)
     maker.cluster.isolate(numbers[: maker.random.randint(1, max(1, len(numbers) - 1))])
@@ -83,7 +83,7 @@ async def partition(maker: Troublemaker) -> None:
     maker.cluster.network.heal()
 
 
-async def one_way(maker: Troublemaker) -> None:
+async def one_way(maker: FaultInjector) -> None:
     node, others = maker.some(), list(range(len(maker.cluster.nodes)))
     others.remove(node)
     sides = [maker.cluster.ids([node]), maker.cluster.ids(others)]
@@ -93,33 +93,33 @@ async def one_way(maker: Troublemaker) -> None:
     maker.cluster.network.heal()
 
 
-async def broken_links(maker: Troublemaker) -> None:
+async def broken_links(maker: FaultInjector) -> None:
     for _ in range(maker.random.randint(1, 4)):
         one, other = maker.cluster.ids(maker.random.sample(range(len(maker.cluster.nodes)), 2))
         maker.cluster.network.drop(one, other)
 
 
-async def frozen(maker: Troublemaker) -> None:
+async def frozen(maker: FaultInjector) -> None:
     maker.cluster.freeze(maker.some())
     await maker.last()
     maker.cluster.thaw()
 
 
-async def slow_node(maker: Troublemaker) -> None:
+async def slow_node(maker: FaultInjector) -> None:
     node = maker.cluster.nodes[maker.some()].id
     maker.cluster.network.slowness[node] = maker.random.choice((0.1, 1.0, 5.0))
     await maker.last()
     maker.cluster.network.slowness.clear()
 
 
-async def killed(maker: Troublemaker) -> None:
+async def killed(maker: FaultInjector) -> None:
     node = maker.cluster.nodes[maker.some()]
     node.kill(power=maker.random.random() < 0.6, keep=maker.random.choice((0.0, 0.5, 1.0)))
     await maker.last()
     await node.start()
 
 
-async def power_cut(maker: Troublemaker) -> None:
+async def power_cut(maker: FaultInjector) -> None:
     """Cut the power of all nodes at once, then restart them one by one."""
     maker.cluster.cut_power(maker.random.choice((0.0, 0.5, 1.0)))
     for number in maker.random.sample(range(len(maker.cluster.nodes)), len(maker.cluster.nodes)):
@@ -127,7 +127,7 @@ async def power_cut(maker: Troublemaker) -> None:
         await maker.cluster.nodes[number].start()
 
 
-async def restarted(maker: Troublemaker) -> None:
+async def restarted(maker: FaultInjector) -> None:
     node = maker.cluster.nodes[maker.some()]
     if node.is_up and node.process is not None and not node.process.frozen:
         await node.stop()
@@ -135,13 +135,13 @@ async def restarted(maker: Troublemaker) -> None:
         await node.start()
 
 
-async def clock_jump(maker: Troublemaker) -> None:
+async def clock_jump(maker: FaultInjector) -> None:
     """Shift the clock of one node by milliseconds to seconds."""
     clock = maker.cluster.nodes[maker.some()].clock
     clock.skew_us += int(maker.random.choice((1e3, 1e5, 3e6, 6e7)) * maker.random.uniform(-1, 1))
 
 
-async def clock_leap(maker: Troublemaker) -> None:
+async def clock_leap(maker: FaultInjector) -> None:
     """Shift the clock of one node by a day, then set it back."""
     clock = maker.cluster.nodes[maker.some()].clock
     before = clock.skew_us
@@ -150,7 +150,7 @@ async def clock_leap(maker: Troublemaker) -> None:
     clock.skew_us = before
 
 
-async def full_disk(maker: Troublemaker) -> None:
+async def full_disk(maker: FaultInjector) -> None:
     """Make block writes fail with ENOSPC on some nodes."""
 
     def fault(call: str, path: str) -> int:
@@ -164,7 +164,7 @@ async def full_disk(maker: Troublemaker) -> None:
         node.files.fail_if(None)
 
 
-async def failing_disk(maker: Troublemaker) -> None:
+async def failing_disk(maker: FaultInjector) -> None:
     """Make one write fail on each of some nodes, then restart them.
 
     A node stops itself if the failed write was to its WAL.
@@ -181,7 +181,7 @@ async def failing_disk(maker: Troublemaker) -> None:
         await node.start()
 
 
-async def emptied(maker: Troublemaker) -> None:
+async def emptied(maker: FaultInjector) -> None:
     """Wipe the disk of one machine. At most one disk is lost per run."""
     if maker.has_lost:
         return
@@ -193,7 +193,7 @@ async def emptied(maker: Troublemaker) -> None:
     await node.start()
 
 
-async def restored(maker: Troublemaker) -> None:
+async def restored(maker: FaultInjector) -> None:
     """Restore the disk of one machine to an earlier state. At most one disk is lost per run."""
     if maker.has_lost:
         return
@@ -206,7 +206,7 @@ async def restored(maker: Troublemaker) -> None:
     await node.start()
 
 
-async def damaged_metadata(maker: Troublemaker) -> None:
+async def damaged_metadata(maker: FaultInjector) -> None:
     """Flip bits in the metadata files of a stopped machine. At most one disk is lost per run."""
     if maker.has_lost:
         return
@@ -223,7 +223,7 @@ async def damaged_metadata(maker: Troublemaker) -> None:
     await node.start()
 
 
-async def rotten_copies(maker: Troublemaker) -> None:
+async def rotten_copies(maker: FaultInjector) -> None:
     """Corrupt one block on all of its replicas but one."""
     nodes = maker.random.sample(maker.cluster.nodes, len(maker.cluster.nodes))
     stored = {node: stored_blocks(node) for node in nodes}
@@ -237,14 +237,14 @@ async def rotten_copies(maker: Troublemaker) -> None:
         rot(node, stored[node][name], maker.random)
 
 
-async def rotten_block(maker: Troublemaker) -> None:
+async def rotten_block(maker: FaultInjector) -> None:
     """Flip one bit of one block on one node."""
     node = maker.cluster.nodes[0]
     if blocks := list(stored_blocks(node).values()):
         rot(node, maker.random.choice(blocks), maker.random)
 
 
-async def new_layout(maker: Troublemaker) -> None:
+async def new_layout(maker: FaultInjector) -> None:
     """Add or remove roles at random, keeping at least as many nodes as the replication factor."""
     cluster = maker.cluster
     numbers = list(range(len(cluster.nodes)))
@@ -255,7 +255,7 @@ async def new_layout(maker: Troublemaker) -> None:
         maker.made.append(f"refused: {error}")
 
 
-async def one_copy_more(maker: Troublemaker) -> None:
+async def one_copy_more(maker: FaultInjector) -> None:
     """Raise the replication factor, first in every configuration and then in the layout."""
     if maker.cluster.copies < 3:
         await maker.cluster.reconfigure(maker.cluster.copies + 1)

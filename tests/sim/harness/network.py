@@ -44,7 +44,7 @@ _WIRE: Final = contextvars.Context()
 
 
 @dataclass
-class Weather:
+class LinkConditions:
     """Network conditions for all links, as times in seconds and probabilities."""
 
     delay: float = 0.002
@@ -166,7 +166,7 @@ class Hold:
         await self._free.wait()
 
 
-class _Shaken(Mapping[str, Handler]):
+class _DelayedHandlers(Mapping[str, Handler]):
     """A node's handlers, wrapped so that some calls start late, or get a late response or none."""
 
     def __init__(self, network: SimNetwork, node: NodeId, handlers: Mapping[str, Handler]) -> None:
@@ -175,7 +175,7 @@ class _Shaken(Mapping[str, Handler]):
         self._handlers = handlers
 
     def __getitem__(self, endpoint: str) -> Handler:
-        handler = self._network.shaken(self._handlers[endpoint])
+        handler = self._network.with_delays(self._handlers[endpoint])
         return self._network.held(self._node, endpoint, handler)
 
     def __iter__(self) -> Any:
@@ -195,7 +195,7 @@ class SimPeers:
         self.process = process
         self.node = node
         self.links: dict[NodeId, SimLink] = {}
-        self.handlers = _Shaken(network, node, endpoints.handlers)
+        self.handlers = _DelayedHandlers(network, node, endpoints.handlers)
         self.budget = ReceiveBudget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
         self.feature_level = FEATURE_LEVEL
         """The level that this node advertises."""
@@ -239,7 +239,7 @@ class SimNetwork:
     """All links of a cluster. Add a node with `attach` and `join`, and remove it with `leave`."""
 
     loop: SimLoop
-    weather: Weather = field(default_factory=Weather)
+    link_conditions: LinkConditions = field(default_factory=LinkConditions)
     slowness: dict[NodeId, float] = field(default_factory=dict)
     """Extra one-way latency of a node's links, in seconds."""
     _nodes: dict[NodeId, SimPeers] = field(default_factory=dict)
@@ -346,17 +346,17 @@ class SimNetwork:
     # --- links
 
     def delay_between(self, one: NodeId, other: NodeId) -> float:
-        return self.weather.delay + self.slowness.get(one, 0) + self.slowness.get(other, 0)
+        return self.link_conditions.delay + self.slowness.get(one, 0) + self.slowness.get(other, 0)
 
     def carry(self, link: SimLink, body: bytes) -> None:
         """Deliver a body in order, with the configured latency. A partition blocks it on
         arrival."""
-        random, weather = self.loop.random, self.weather
+        random, link_conditions = self.loop.random, self.link_conditions
         extra = 0.0
-        if weather.retransmission and random.random() < weather.retransmission:
+        if link_conditions.retransmission and random.random() < link_conditions.retransmission:
             extra += random.uniform(0.2, 1.0)
         start = max(self.loop.time(), link.last_arrival - self._latency(link))
-        arrival = start + len(body) / weather.bytes_per_second + self._latency(link) + extra
+        arrival = start + len(body) / link_conditions.bytes_per_second + self._latency(link) + extra
         link.last_arrival = arrival = max(arrival, link.last_arrival + 1e-6)
         link.flying.append(body)  # several may be due in one iteration
         self.loop.call_at(arrival, self._arrive, link, context=_WIRE)
@@ -374,12 +374,12 @@ class SimNetwork:
         self.loop.call_soon(link.other.receive, context=link.there.process.context)
 
     def _latency(self, link: SimLink) -> float:
-        jitter = self.weather.jitter
+        jitter = self.link_conditions.jitter
         extra = self.loop.random.expovariate(1 / jitter) if jitter else 0.0
         return self.delay_between(link.here.node, link.there.node) + extra
 
     def _patience(self) -> float:
-        return self.weather.patience * self.loop.random.uniform(0.5, 1.5)
+        return self.link_conditions.patience * self.loop.random.uniform(0.5, 1.5)
 
     def _later(self, delay: float, end: SimLink, act: Callable[[], None]) -> None:
         """Run `act` in the process of `end` after `delay`. The timer belongs to no process."""
@@ -401,7 +401,7 @@ class SimNetwork:
         pair = frozenset((one, other))
         if pair not in self._connecting:
             self._connecting.add(pair)
-            delay = self.weather.reconnect * self.loop.random.uniform(0.1, 1.5)
+            delay = self.link_conditions.reconnect * self.loop.random.uniform(0.1, 1.5)
             self.loop.call_later(delay, self._connect, one, other, context=_WIRE)
 
     def _connect(self, one: NodeId, other: NodeId) -> None:
@@ -419,37 +419,37 @@ class SimNetwork:
 
     # --- slow and unresponsive nodes
 
-    def shaken(self, handler: Handler) -> Handler:
-        weather, random = self.weather, self.loop.random
-        if weather.repeated_call:
+    def with_delays(self, handler: Handler) -> Handler:
+        link_conditions, random = self.link_conditions, self.loop.random
+        if link_conditions.repeated_call:
             handler = self._repeated(handler)
-        if not weather.slow_call and not weather.lost_call:
+        if not link_conditions.slow_call and not link_conditions.lost_call:
             return handler
 
         async def handle(request: RpcRequest) -> Any:
             fate = random.random()
-            if fate < weather.lost_call:
+            if fate < link_conditions.lost_call:
                 if random.random() < 0.5:
                     await self._to_its_end(handler(request))
                 await asyncio.sleep(1e6)
-            elif fate < weather.lost_call + weather.slow_call:
-                await asyncio.sleep(random.uniform(0, weather.slow_seconds))
+            elif fate < link_conditions.lost_call + link_conditions.slow_call:
+                await asyncio.sleep(random.uniform(0, link_conditions.slow_seconds))
                 result = await self._to_its_end(handler(request))
-                await asyncio.sleep(random.uniform(0, weather.slow_seconds))
+                await asyncio.sleep(random.uniform(0, link_conditions.slow_seconds))
                 return result
             return await handler(request)
 
         return handle
 
     def _repeated(self, handler: Handler) -> Handler:
-        weather, random = self.weather, self.loop.random
+        link_conditions, random = self.link_conditions, self.loop.random
 
         async def later(request: RpcRequest) -> Any:
-            await asyncio.sleep(random.uniform(0, weather.slow_seconds))
+            await asyncio.sleep(random.uniform(0, link_conditions.slow_seconds))
             return await handler(request)
 
         async def handle(request: RpcRequest) -> Any:
-            if request.stream is not None or random.random() >= weather.repeated_call:
+            if request.stream is not None or random.random() >= link_conditions.repeated_call:
                 return await handler(request)
             works = [handler(request), later(request)]
             answered = random.randrange(2)

@@ -18,10 +18,10 @@ from tests.sim.harness.bounds import EVERY_TURNS, Watch
 from tests.sim.harness.clients import Client, Journal, WrongContent
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import alike, broken_indexes
-from tests.sim.harness.faults import Trouble, Troublemaker
+from tests.sim.harness.faults import FaultInjector, Trouble
 from tests.sim.harness.history import printed
 from tests.sim.harness.loop import SimLoop, collecting_afterwards, run
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 
 BUCKET: Final = "photos"
 ALIKE_EVERY: Final = 4
@@ -47,11 +47,11 @@ class Run:
     last_checks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Checks that the workload has left for the time after the last fault."""
     watch: Watch = field(init=False)
-    weather: Weather = field(init=False)
+    link_conditions: LinkConditions = field(init=False)
     """Network conditions while the clients run. The network is reset before the checks."""
 
     def __post_init__(self) -> None:
-        self.weather = self.cluster.network.weather
+        self.link_conditions = self.cluster.network.link_conditions
         self.watch = Watch(self.cluster)
         self.cluster.loop.observe(self.watch.look, EVERY_TURNS)
 
@@ -91,7 +91,7 @@ class Workload:
     """Values for `consistency_mode`, which the seeds take in turn."""
 
 
-class _Slips(logging.Handler):
+class _UnexpectedErrors(logging.Handler):
     """A log handler that collects unexpected exceptions from workers and RPC handlers.
 
     A node logs these and continues, and a quorum or a retry hides them from all clients.
@@ -124,7 +124,7 @@ async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
     assert bucket is not None
     holders = cluster.nodes[: max(nodes, copies)]
     await cluster.until(lambda: all(_bucket(node.running) == bucket for node in holders))
-    cluster.network.weather = faults.weather(seed, fair=not workload.troubles)
+    cluster.network.link_conditions = faults.link_conditions(seed, fair=not workload.troubles)
     if workload.turn_seconds:
         loop.turn_seconds = chance.choice(workload.turn_seconds)
     return Run(cluster, bucket, Journal(), chance)
@@ -145,11 +145,11 @@ def _bucket(node: Node | None) -> Bucket | None:
     return next(iter(names.values()), None)
 
 
-async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemaker]]) -> None:
+async def _work(workload: Workload, seed: int, runs: list[tuple[Run, FaultInjector]]) -> None:
     loop = asyncio.get_running_loop()
     assert isinstance(loop, SimLoop)
     run = await _begin(workload, seed, loop)
-    maker = Troublemaker(run.cluster, random.Random(f"trouble {seed}"), workload.troubles)
+    maker = FaultInjector(run.cluster, random.Random(f"trouble {seed}"), workload.troubles)
     runs.append((run, maker))
     calm = run.random.random() < workload.calm or not workload.troubles
     making = None if calm else asyncio.create_task(maker.work())
@@ -185,8 +185,8 @@ def simulate(workload: Workload, seed: int) -> None:
 
 
 def _simulate(workload: Workload, seed: int) -> None:
-    runs: list[tuple[Run, Troublemaker]] = []
-    slips, log = _Slips(), logging.getLogger("garage_lite")
+    runs: list[tuple[Run, FaultInjector]] = []
+    slips, log = _UnexpectedErrors(), logging.getLogger("garage_lite")
 
     async def work() -> None:
         loop = asyncio.get_running_loop()
@@ -218,7 +218,7 @@ def _simulate(workload: Workload, seed: int) -> None:
         raise Violation("\n".join([*wrong, _story(runs)]))
 
 
-def _story(runs: list[tuple[Run, Troublemaker]]) -> str:
+def _story(runs: list[tuple[Run, FaultInjector]]) -> str:
     if not runs:
         return "it never began"
     run, maker = runs[0]

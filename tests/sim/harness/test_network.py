@@ -14,7 +14,7 @@ from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, RpcReply, RpcRequest
 from garage_lite.core.wire.mux import PeerFailed
 from tests.sim.harness.loop import Process, SimLoop, run
-from tests.sim.harness.network import SimNetwork, SimPeers, Weather
+from tests.sim.harness.network import LinkConditions, SimNetwork, SimPeers
 
 A, B, C = (NodeId(bytes((number,)) * 32) for number in (1, 2, 3))
 
@@ -22,11 +22,11 @@ A, B, C = (NodeId(bytes((number,)) * 32) for number in (1, 2, 3))
 class Net:
     """Three processes that record each request and echo it."""
 
-    def __init__(self, weather: Weather | None = None) -> None:
+    def __init__(self, link_conditions: LinkConditions | None = None) -> None:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, SimLoop)
         self.loop = loop
-        self.network = SimNetwork(loop, weather or Weather(reconnect=0.01))
+        self.network = SimNetwork(loop, link_conditions or LinkConditions(reconnect=0.01))
         self.asked: dict[NodeId, list[Any]] = {A: [], B: [], C: []}
         self.peers: dict[NodeId, SimPeers] = {}
         for node in (A, B, C):
@@ -123,7 +123,7 @@ async def test_streams_go_both_ways_with_credit() -> None:
 
 @simulated
 async def test_calls_to_one_node_arrive_in_order() -> None:
-    net = Net(Weather(retransmission=0.3, reconnect=0.01))
+    net = Net(LinkConditions(retransmission=0.3, reconnect=0.01))
     await asyncio.sleep(1)
     calls = []
     for number in range(30):
@@ -164,7 +164,7 @@ async def test_a_short_cut_is_only_a_delay() -> None:
 
 @simulated
 async def test_what_a_cut_stops_on_its_way_stays_in_order() -> None:
-    net = Net(Weather(delay=0.1, reconnect=0.01))
+    net = Net(LinkConditions(delay=0.1, reconnect=0.01))
     await asyncio.sleep(1)
     link, there = net.peers[A].links[B], net.peers[B].links[A].session
     assert there is not None
@@ -183,7 +183,7 @@ async def test_what_a_cut_stops_on_its_way_stays_in_order() -> None:
 
 
 @simulated
-async def test_who_sends_what_none_sends_is_noted_and_loses_the_connection() -> None:
+async def test_a_malformed_frame_is_recorded_and_closes_the_connection() -> None:
     net = Net()
     await asyncio.sleep(1)
     link = net.peers[A].links[B]
@@ -267,7 +267,7 @@ async def test_a_silent_death_is_noticed_late() -> None:
 
 @simulated
 async def test_slow_and_lost_calls() -> None:
-    net = Net(Weather(slow_call=0.3, lost_call=0.3, reconnect=0.01))
+    net = Net(LinkConditions(slow_call=0.3, lost_call=0.3, reconnect=0.01))
     await asyncio.sleep(1)
     calls = [net.call(A, B, number, 5) for number in range(40)]
     results = await asyncio.gather(*calls, return_exceptions=True)
@@ -280,7 +280,7 @@ async def test_slow_and_lost_calls() -> None:
 
 @simulated
 async def test_calls_that_are_done_again() -> None:
-    net = Net(Weather(repeated_call=0.5, reconnect=0.01))
+    net = Net(LinkConditions(repeated_call=0.5, reconnect=0.01))
     await asyncio.sleep(1)
     numbers = list(range(40))
     assert await asyncio.gather(*(net.call(A, B, number) for number in numbers)) == numbers
@@ -292,7 +292,7 @@ async def test_calls_that_are_done_again() -> None:
 
 def test_the_same_seed_gives_the_same_run() -> None:
     async def main() -> list[Any]:
-        net = Net(Weather(slow_call=0.3, retransmission=0.3, reconnect=0.01))
+        net = Net(LinkConditions(slow_call=0.3, retransmission=0.3, reconnect=0.01))
         await asyncio.sleep(1)
         loop = net.loop
 

@@ -64,11 +64,11 @@ def test_a_set_of_tasks_has_the_same_order_in_every_run() -> None:
 
 
 def test_what_nobody_catches_is_a_fault() -> None:
-    def slip() -> None:
+    def raise_unnoticed() -> None:
         raise KeyError("nobody sees it")
 
     async def drive(run: Run) -> None:
-        run.cluster.loop.call_soon(slip)
+        run.cluster.loop.call_soon(raise_unnoticed)
         await asyncio.sleep(1)
 
     with pytest.raises(KeyError, match="nobody sees it"):

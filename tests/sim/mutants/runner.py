@@ -62,7 +62,7 @@ def known() -> dict[str, Place]:
     return {name: Place(*place) for name, place in json.loads(CAUGHT.read_text()).items()}
 
 
-def hunt(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | None:
+def find_violation(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | None:
     """Run places until one has a violation that it does not have without the mutant.
 
     Return None if the mutant survives all places, or for `seconds` of CPU time. Raises TypeError,
@@ -118,7 +118,7 @@ def main(arguments: list[str]) -> int:
             [] if "--afresh" in arguments else [places[n] for n in (mutant.name,) if n in places]
         )
         try:
-            caught = hunt(mutant, itertools.chain(first, everywhere(mutant)), SECONDS)
+            caught = find_violation(mutant, itertools.chain(first, everywhere(mutant)), SECONDS)
             how = (
                 f"{caught.at.workload} {caught.at.seed}: {caught.by[:80]}" if caught else "SURVIVED"
             )

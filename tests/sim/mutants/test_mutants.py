@@ -13,7 +13,7 @@ import pytest
 from garage_lite.core.cluster.sync.digests import RowDigests
 from tests.sim.mutants.mutations import MUTANTS
 from tests.sim.mutants.patches import setting
-from tests.sim.mutants.runner import Mutant, Place, everywhere, hunt, known
+from tests.sim.mutants.runner import Mutant, Place, everywhere, find_violation, known
 
 SECONDS = 120.0
 CAUGHT = known()
@@ -24,7 +24,7 @@ CAUGHT = known()
 def test_a_mutant_is_caught(mutant: Mutant) -> None:
     first = [CAUGHT[mutant.name]] if mutant.name in CAUGHT else []
     places = itertools.chain(first, everywhere(mutant))
-    assert hunt(mutant, places, SECONDS) is not None, "it survived"
+    assert find_violation(mutant, places, SECONDS) is not None, "it survived"
 
 
 def test_every_mutant_has_a_name_of_its_own() -> None:
@@ -43,8 +43,8 @@ def _failing_digests(error: Exception) -> Mutant:
 @pytest.mark.parametrize("kind", [AttributeError, NameError, TypeError])
 def test_a_patch_that_no_longer_fits_is_an_error(kind: type[Exception]) -> None:
     with pytest.raises(kind, match="stale"):
-        hunt(_failing_digests(kind("stale")), [Place("calm", 1)], SECONDS)
+        find_violation(_failing_digests(kind("stale")), [Place("calm", 1)], SECONDS)
 
 
 def test_an_exception_that_is_no_violation_catches_no_mutant() -> None:
-    assert hunt(_failing_digests(KeyError()), [Place("calm", 1)], SECONDS) is None
+    assert find_violation(_failing_digests(KeyError()), [Place("calm", 1)], SECONDS) is None

@@ -92,7 +92,7 @@ async def blocks_come_late(run: Run) -> None:
     The blocks may never arrive, because the writer is isolated. The other two nodes must still be
     able to read the key.
     """
-    run.cluster.network.weather.delay = 0.1
+    run.cluster.network.link_conditions.delay = 0.1
     writer, *others = run.random.sample(NODES, 3)
     client = run.client("writer", writer)
     await client.put("key", small(run))

@@ -317,11 +317,13 @@ def prompt(run: Run) -> Sequence[str]:
 
     This shows that no operation waited for a deadline.
     """
-    weather = run.weather
-    round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body also waits for earlier ones
+    link_conditions = run.link_conditions
+    round_trip = 2 * (
+        link_conditions.delay + 3 * link_conditions.jitter
+    )  # a body also waits for earlier ones
     most = PATIENCE_SECONDS + PHASES_MAX * round_trip
     slow = [op for op in run.journal.operations if op.end - op.begin > most]
-    return [*unhurt(run), *(f"took too long: {op}" for op in slow)]
+    return [*none_failed(run), *(f"took too long: {op}" for op in slow)]
 
 
 async def two_layouts(run: Run) -> None:
@@ -382,7 +384,7 @@ async def revocations(run: Run) -> None:
     run.wrong += used_after_revocation(revoked, uses)
 
 
-def unhurt(run: Run) -> Sequence[str]:
+def none_failed(run: Run) -> Sequence[str]:
     """Check that no operation failed, for a run without faults."""
     failed = [
         op
@@ -393,7 +395,7 @@ def unhurt(run: Run) -> Sequence[str]:
 
 
 WORKLOADS: Final[dict[str, Workload]] = {
-    "calm": Workload(registers, (linearizable, unhurt), (), look, seeds=60),
+    "calm": Workload(registers, (linearizable, none_failed), (), look, seeds=60),
     "registers": Workload(registers, (linearizable,), faults.ALL, look, seeds=120),
     "sets": Workload(sets, (listed, regular), faults.ALL, look, seeds=100),
     "copies": Workload(copies, (regular, listed), faults.ALL, look, seeds=60),

@@ -49,7 +49,7 @@ class Founder(Client):
 
         await self._write(Kind.CREATE, name, value, create)
 
-    async def dissolve(self, name: str, expected: int) -> None:
+    async def delete_bucket(self, name: str, expected: int) -> None:
         async def delete(node: Node) -> None:
             try:
                 await node.buckets.delete(_id_of(expected))
@@ -112,7 +112,7 @@ async def _by_name(client: Founder, name: str) -> None:
     if known is None or known in asked:  # two deletions of one bucket may both succeed
         await client.found(name)
     else:
-        await client.dissolve(name, known)
+        await client.delete_bucket(name, known)
 
 
 async def _change(run: Run) -> None:

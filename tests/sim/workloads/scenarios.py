@@ -26,9 +26,9 @@ from tests.sim.workloads.general import (
     linearizable,
     listed,
     look,
+    none_failed,
     prompt,
     regular,
-    unhurt,
 )
 
 
@@ -60,14 +60,19 @@ SCENARIOS: Final[dict[str, Workload]] = {
         directed.a_reader_is_first, (linearizable,), (), look, nodes=(3,), seeds=3
     ),
     "an unlock is slow": Workload(
-        directed.an_unlock_is_slow, (linearizable, unhurt), (), look, nodes=(3,), seeds=3
+        directed.an_unlock_is_slow, (linearizable, none_failed), (), look, nodes=(3,), seeds=3
     ),
     "a slow clock writes last": Workload(
-        directed.a_slow_clock_writes_last, (linearizable, unhurt), (), look, nodes=(3,), seeds=2
+        directed.a_slow_clock_writes_last,
+        (linearizable, none_failed),
+        (),
+        look,
+        nodes=(3,),
+        seeds=2,
     ),
     "an older node writes last": Workload(
         directed.by_older_nodes(directed.a_slow_clock_writes_last),
-        (linearizable, unhurt),
+        (linearizable, none_failed),
         (),
         look,
         nodes=(3,),
@@ -75,7 +80,7 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "two writes read the same clock": Workload(
         directed.two_writes_read_the_same_clock,
-        (linearizable, unhurt),
+        (linearizable, none_failed),
         (),
         look,
         nodes=(3,),

@@ -11,7 +11,7 @@ _PLAIN: Final[tuple[str, ...]] = ()
 _ROLE = ("id", "role_capacity", "role_gateway", "role_zone")
 _RPC = ("from", "rpc_endpoint", "to")
 
-_DOORS = {
+_LABELS_BY_API = {
     "api_s3": ("api_endpoint",),
     "api_k2v": ("api_endpoint",),
     "api_admin": ("api_endpoint",),
@@ -42,12 +42,12 @@ SERIES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     },
     "cluster_layout_node_connected": ("gauge", _ROLE),
     "cluster_layout_node_disconnected_time": ("gauge", _ROLE),
-    **{f"{door}_request_counter": ("counter", labels) for door, labels in _DOORS.items()},
+    **{f"{api}_request_counter": ("counter", labels) for api, labels in _LABELS_BY_API.items()},
     **{
-        f"{door}_error_counter": ("counter", (*labels, "status_code"))
-        for door, labels in _DOORS.items()
+        f"{api}_error_counter": ("counter", (*labels, "status_code"))
+        for api, labels in _LABELS_BY_API.items()
     },
-    **{f"{door}_request_duration": ("histogram", labels) for door, labels in _DOORS.items()},
+    **{f"{api}_request_duration": ("histogram", labels) for api, labels in _LABELS_BY_API.items()},
     **{
         f"block_{name}": ("gauge", _PLAIN)
         for name in (

@@ -15,7 +15,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.handlers.node import SNAPSHOT_SECONDS
 from garage_lite.web.admin.operations import bound_operations, call
 from garage_lite.web.admin.protocol.operation import PEER_SECONDS
-from tests.core.cluster.direct_peers import Neighbourhood
+from tests.core.cluster.direct_peers import PeerRegistry
 from tests.core.layout.build import GB, node
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone
@@ -24,15 +24,15 @@ PEER, DEAD = node(2), node(3)
 ROLE = {"zone": "a", "capacity": GB, "tags": []}
 
 
-class Street:
+class ThreeNodes:
     """A cluster of this node, a peer that responds with `answer`, and a dead node."""
 
     def __init__(self, lone: Lone) -> None:
-        self.hood = Neighbourhood()
+        self.registry = PeerRegistry()
         here, there = Endpoints(), Endpoints()
         there.serve(JSON_API, self._answer)
-        cluster = unchecked_cluster(HERE, here, self.hood.peers_of(HERE, here))
-        self.hood.peers_of(PEER, there)
+        cluster = unchecked_cluster(HERE, here, self.registry.peers_of(HERE, here))
+        self.registry.peers_of(PEER, there)
         self.context = replace(lone.context, cluster=cluster)
         here.serve(JSON_API, operations_handler(bound_operations(self.context)))
         self.asked: list[Any] = []
@@ -48,69 +48,69 @@ class Street:
         return await call(self.context, name, {"node": node, "body": body})
 
 
-async def street_of(lone: Lone) -> Street:
+async def trio_with(lone: Lone) -> ThreeNodes:
     await lone.do("UpdateClusterLayout", {"roles": [{"id": DEAD.hex(), **ROLE}]})
     await lone.do("ApplyClusterLayout", {"version": 1})
-    return Street(lone)
+    return ThreeNodes(lone)
 
 
 async def test_all_answer_but_the_dead(lone: Lone) -> None:
-    street = await street_of(lone)
-    found = await street.do("GetWorkerVariable", "*", {"variable": "scrub-tranquility"})
+    trio = await trio_with(lone)
+    found = await trio.do("GetWorkerVariable", "*", {"variable": "scrub-tranquility"})
     assert found == {
         "success": {HERE.hex(): {"scrub-tranquility": "4"}, PEER.hex(): "well"},
         "error": {DEAD.hex(): "The node is not connected."},
     }
     body = {"node": "self", "body": {"variable": "scrub-tranquility"}}
-    assert street.asked == [["GetWorkerVariable", body]]
+    assert trio.asked == [["GetWorkerVariable", body]]
 
 
 async def test_one_is_meant_by_its_beginning(lone: Lone) -> None:
-    street = await street_of(lone)
-    found = await street.do("ListWorkers", PEER.hex()[:4])
+    trio = await trio_with(lone)
+    found = await trio.do("ListWorkers", PEER.hex()[:4])
     assert found == {"success": {PEER.hex(): "well"}, "error": {}}
-    assert list((await street.do("GetNodeInfo", "self"))["success"]) == [HERE.hex()]
-    assert len(street.asked) == 1
+    assert list((await trio.do("GetNodeInfo", "self"))["success"]) == [HERE.hex()]
+    assert len(trio.asked) == 1
 
 
 async def test_what_another_says_is_wrong_is_told_once(lone: Lone) -> None:
-    street = await street_of(lone)
+    trio = await trio_with(lone)
     said = "InvalidRequest (400): there is no variable x"
-    street.answer = {"success": {}, "error": {PEER.hex(): said}}
-    found = await street.do("GetWorkerVariable", PEER.hex(), {"variable": "x"})
+    trio.answer = {"success": {}, "error": {PEER.hex(): said}}
+    found = await trio.do("GetWorkerVariable", PEER.hex(), {"variable": "x"})
     assert found == {"success": {}, "error": {PEER.hex(): said}}
 
 
 async def test_an_operation_that_another_node_lacks(lone: Lone) -> None:
-    street = await street_of(lone)
+    trio = await trio_with(lone)
 
     async def refuse(*_: Any, **__: Any) -> None:
         raise PeerFailed("NoSuchEndpoint", "there is no operation", 404)
 
-    cluster = SimpleNamespace(peers=street.context.cluster.peers, call=refuse)
-    street.context = replace(street.context, cluster=cluster)
-    found = await street.do("CompactMetadata", PEER.hex(), {})
+    cluster = SimpleNamespace(peers=trio.context.cluster.peers, call=refuse)
+    trio.context = replace(trio.context, cluster=cluster)
+    found = await trio.do("CompactMetadata", PEER.hex(), {})
     expected = "NoSuchEndpoint (404): The node's version has no operation 'CompactMetadata'."
     assert found["error"][PEER.hex()].startswith(expected)
 
 
-async def test_answers_that_make_no_sense(lone: Lone) -> None:
-    street = await street_of(lone)
-    for street.answer in ("text", None, {"success": {DEAD.hex(): 1}}, {"error": 5}):
-        found = await street.do("ListWorkers", PEER.hex())
+async def test_malformed_answers(lone: Lone) -> None:
+    trio = await trio_with(lone)
+    for trio.answer in ("text", None, {"success": {DEAD.hex(): 1}}, {"error": 5}):
+        found = await trio.do("ListWorkers", PEER.hex())
         assert found["success"] == {}
         assert found["error"] == {PEER.hex(): "The node's answer can't be read."}
-    street.answer = AccessDenied("must be sent first")
-    found = await street.do("ListWorkers", "*")
+    trio.answer = AccessDenied("must be sent first")
+    found = await trio.do("ListWorkers", "*")
     assert list(found["success"]) == [HERE.hex()]
     assert "must be sent first" in found["error"][PEER.hex()]
 
 
 async def test_a_variable_is_set_everywhere(lone: Lone) -> None:
-    street = await street_of(lone)
+    trio = await trio_with(lone)
     wanted = {"variable": "scrub-tranquility", "value": "9"}
-    street.answer = {"success": {PEER.hex(): wanted}, "error": {}}
-    found = await street.do("SetWorkerVariable", "*", wanted)
+    trio.answer = {"success": {PEER.hex(): wanted}, "error": {}}
+    found = await trio.do("SetWorkerVariable", "*", wanted)
     assert found["success"] == {HERE.hex(): wanted, PEER.hex(): wanted}
     assert lone.context.workers.variables.get("scrub-tranquility") == "9"
 

@@ -140,30 +140,30 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     await _buckets(answers, lone)
     await _node(answers)
     await _notifications(answers)
-    without_door = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
-    without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
-    without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
-    without_door |= {
+    not_called = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
+    not_called |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
+    not_called |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
+    not_called |= {
         "GetBackupStatus",
         "SetBackupSchedule",
         "StartBackup",
     }  # see tests/services/backup
-    without_door |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
-    without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
+    not_called |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
+    not_called |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
     # see tests/cli/test_mirror.py
-    without_door |= {"ListMirrors", "CreateMirror", "UpdateMirror", "StartMirror", "DeleteMirror"}
+    not_called |= {"ListMirrors", "CreateMirror", "UpdateMirror", "StartMirror", "DeleteMirror"}
     # see tests/services/certificates
-    without_door |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
-    without_door |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}
+    not_called |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
+    not_called |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}
     # see tests/services/transfer/importing
-    without_door |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
-    without_door |= {"CancelImport"}
+    not_called |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
+    not_called |= {"CancelImport"}
     # see test_bucket_restore.py
-    without_door |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
+    not_called |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
     # see test_bucket_purge.py
-    without_door |= {"PreviewBucketPurge", "PurgeBucketWrites"}
-    without_door |= {"ListBucketPurges", "CancelBucketPurge"}
-    assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}
+    not_called |= {"PreviewBucketPurge", "PurgeBucketWrites"}
+    not_called |= {"ListBucketPurges", "CancelBucketPurge"}
+    assert set(OPERATIONS) - answers.asked == not_called | {"ClusterLayoutSkipDeadNodes"}
 
 
 async def _cluster(answers: Answers) -> None:

@@ -46,7 +46,7 @@ def test_a_histogram_is_cumulative_and_in_seconds() -> None:
     assert len(found) == 34 + 2
 
 
-def test_a_door_has_three_series_and_what_is_too_much_is_marked() -> None:
+def test_a_listener_has_three_series_and_overflow_is_marked() -> None:
     requests = RequestMetrics("host")
     for number in range(SETS_MAX + 2):
         requests.record((f"{number}",), 404, 10)

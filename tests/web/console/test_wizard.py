@@ -68,7 +68,7 @@ def test_a_damaged_state_is_told() -> None:
         ("::ffff:8.8.8.8", False), ("", False), (None, False),
     ],
 )  # fmt: skip
-def test_who_is_a_neighbour(address: str | None, near: bool) -> None:
+def test_which_clients_are_local(address: str | None, near: bool) -> None:
     assert is_local_client(address, ["Host", "Cookie"]) is near
     assert not is_local_client(address, ["Host", "X-Forwarded-For"])
 

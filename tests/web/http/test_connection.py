@@ -196,7 +196,7 @@ async def test_an_idle_connection_is_closed(
         wire.close()
 
 
-async def test_who_goes_away_is_not_worked_for(
+async def test_a_disconnect_cancels_the_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gate = Gate(monkeypatch)
@@ -215,7 +215,7 @@ async def test_who_goes_away_is_not_worked_for(
             await until_async(lambda: gate.cancelled == 2)
 
 
-class Leaving(asyncio.Transport):
+class DisconnectingTransport(asyncio.Transport):
     """The transport of a client that disconnects after the first write.
 
     asyncio logs a warning for any later write.
@@ -235,12 +235,12 @@ class Leaving(asyncio.Transport):
         """Do nothing, because the client has already disconnected."""
 
 
-async def test_nothing_more_is_written_to_who_has_gone() -> None:
+async def test_nothing_more_is_written_after_a_disconnect() -> None:
     async def chunks() -> AsyncGenerator[bytes, None]:
         for _ in range(100):
             yield b"x"
 
-    transport = Leaving()
+    transport = DisconnectingTransport()
     connection = BaseProtocol(asyncio.get_running_loop())
     connection.transport = transport
     reply = HttpResponse(stream=chunks(), length=100)
@@ -249,7 +249,7 @@ async def test_nothing_more_is_written_to_who_has_gone() -> None:
     assert transport.writes == 2, "the head, and the chunk after which it was noticed"
 
 
-async def test_who_says_goodbye_early_is_no_fault_of_the_server(
+async def test_an_early_disconnect_is_no_server_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -310,7 +310,7 @@ async def test_an_upload_under_way_is_taken_to_its_end(tmp_path: Path) -> None:
         wire.close()
 
 
-async def test_whoever_gets_in_before_the_door_closes_is_answered(tmp_path: Path) -> None:
+async def test_a_connection_accepted_before_the_listener_closes_is_answered(tmp_path: Path) -> None:
     """A client connects in every iteration of the event loop, as on a busy node."""
     loop, connected = asyncio.get_running_loop(), list[socket.socket]()
     async with S3World(tmp_path) as w:
@@ -398,14 +398,14 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     sizes = []
     w.storage.options = StoreOptions()
 
-    class Noted(http_connection.HttpConnection):
+    class SizeRecordingConnection(http_connection.HttpConnection):
         def data_received(self, data: bytes) -> None:
             super().data_received(data)
             transport: Any = self.transport
             sizes.append(transport.max_size)
 
     monkeypatch.setattr(http_connection, "RECEIVE_TOGETHER_BYTES", together)
-    monkeypatch.setattr(http_server, "HttpConnection", Noted)
+    monkeypatch.setattr(http_server, "HttpConnection", SizeRecordingConnection)
     usual = selector_events._SelectorTransport.max_size // 2  # type: ignore[attr-defined]
     monkeypatch.setattr(selector_events._SelectorTransport, "max_size", usual)  # type: ignore[attr-defined]
     wire = await w.wire()
@@ -418,7 +418,7 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
 
 @pytest.mark.parametrize("chunked", [False, True])
 @pytest.mark.parametrize("wait", [0, 0.02])
-async def test_who_ends_amid_a_body_is_told_that_it_is_incomplete(
+async def test_a_truncated_body_is_reported_as_incomplete(
     w: S3World, wait: float, chunked: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     wire = await w.wire()

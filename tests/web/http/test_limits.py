@@ -103,7 +103,7 @@ async def test_few_requests_wait_and_all_are_answered(
         wire.close()
 
 
-async def test_who_reads_no_answers_gets_no_more_and_loses_his_place(
+async def test_a_client_that_reads_no_responses_is_paused_and_then_evicted(
     w: S3World, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deaf = await connect()
@@ -144,26 +144,28 @@ async def test_one_host_does_not_keep_out_the_others(w: S3World, connect: Connec
         assert (await wire.answer()).status == 200
 
 
-async def test_handshakes_have_places_too(w: S3World, connect: Connect, tmp_path: Path) -> None:
+async def test_handshakes_count_towards_the_connection_limit(
+    w: S3World, connect: Connect, tmp_path: Path
+) -> None:
     certificate = Certificate(*map(str, make_certificate(tmp_path, "first")))
-    door = await listen(S3Service(w.context), ["127.0.0.1:0"], certificate=certificate)
-    silent = [await connect(port=door.ports[0]) for _ in range(PLACES)]
-    assert await seen(door.ports[0])
+    listener = await listen(S3Service(w.context), ["127.0.0.1:0"], certificate=certificate)
+    silent = [await connect(port=listener.ports[0]) for _ in range(PLACES)]
+    assert await seen(listener.ports[0])
     assert await silent[0].ended()
     for wire in silent:
         wire.close()
-    await until_async(lambda: not door._web_server._transports)
-    await door.stop(1)
+    await until_async(lambda: not listener._web_server._transports)
+    await listener.stop(1)
 
 
-async def test_files_are_left_to_the_disks(
+async def test_connections_leave_file_descriptors_for_storage(
     w: S3World, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (16, 16))
-    door = await listen(S3Service(w.context), ["127.0.0.1:0"])
-    first, *_ = [await connect(port=door.ports[0]) for _ in range(3)]
+    listener = await listen(S3Service(w.context), ["127.0.0.1:0"])
+    first, *_ = [await connect(port=listener.ports[0]) for _ in range(3)]
     assert await first.ended()
-    await door.stop(1)
+    await listener.stop(1)
 
 
 async def test_big_documents_share_a_bound(

@@ -60,8 +60,8 @@ async def test_websites_count_by_method_and_tell_no_hosts_unless_asked(tmp_path:
         assert (await w.visit("/none")).status == 404
         assert (await w.visit("/", host="elsewhere.example")).status == 404
         assert (await w.visit("/", method="PATCH")).status == 405
-        assert counted(w.site_door.counts) == {("GET",): 3, ("other",): 1}
-        assert failed(w.site_door.counts) == {
+        assert counted(w.site_listener.counts) == {("GET",): 3, ("other",): 1}
+        assert failed(w.site_listener.counts) == {
             ("GET", "404 Not Found"): 2,
             ("other", "405 Method Not Allowed"): 1,
         }
@@ -72,19 +72,21 @@ async def test_hosts_are_counted_when_they_show_a_website(
 ) -> None:
     async with SiteWorld(tmp_path) as w:
         await w.site("blog", {"index.html": b"hello"})
-        door = await listen(SiteService(replace(w.sites, host_in_metrics=True)), ["127.0.0.1:0"])
-        w.site_port = door.ports[0]
+        listener = await listen(
+            SiteService(replace(w.sites, host_in_metrics=True)), ["127.0.0.1:0"]
+        )
+        w.site_port = listener.ports[0]
         assert (await w.visit("/")).status == 200
         for number in range(3):
             assert (await w.visit("/", host=f"{number}.example")).status == 404
-        await door.stop(1)
-        assert door.counts.durations.names == ("host", "method")
-        assert counted(door.counts) == {(f"blog.{ROOT}", "GET"): 1, ("unknown", "GET"): 3}
+        await listener.stop(1)
+        assert listener.counts.durations.names == ("host", "method")
+        assert counted(listener.counts) == {(f"blog.{ROOT}", "GET"): 1, ("unknown", "GET"): 3}
 
 
-async def test_each_door_has_counts_of_its_own(tmp_path: Path) -> None:
+async def test_each_listener_has_counts_of_its_own(tmp_path: Path) -> None:
     async with SiteWorld(tmp_path) as w:
-        assert SiteService(w.sites).counts is not w.site_door.counts
+        assert SiteService(w.sites).counts is not w.site_listener.counts
 
 
 async def test_k2v_counts_by_operation(tmp_path: Path) -> None:
@@ -92,5 +94,5 @@ async def test_k2v_counts_by_operation(tmp_path: Path) -> None:
         await w.call("PUT", f"/{BUCKET}/a", "sort_key=b", b"value")
         assert (await w.call("GET", f"/{BUCKET}/a", "sort_key=c")).status == 404
         await w.call("PATCH", f"/{BUCKET}/a")
-        assert counted(w.door.counts) == {("InsertItem",): 1, ("ReadItem",): 1, ("Unknown",): 1}
-        assert failed(w.door.counts) == {("ReadItem", "404"): 1, ("Unknown", "400"): 1}
+        assert counted(w.listener.counts) == {("InsertItem",): 1, ("ReadItem",): 1, ("Unknown",): 1}
+        assert failed(w.listener.counts) == {("ReadItem", "404"): 1, ("Unknown", "400"): 1}

@@ -74,8 +74,8 @@ def der(path: Path) -> bytes:
 
 async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
     async with S3World(tmp_path / "node") as w:
-        door = await served(w, opened(pair))
-        url = f"https://localhost:{door.ports[0]}"
+        tls_listener = await served(w, opened(pair))
+        url = f"https://localhost:{tls_listener.ports[0]}"
         client = boto3.client(
             "s3",
             endpoint_url=url,
@@ -100,7 +100,7 @@ async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
             timeout=20,
         )
         assert done.stdout == "403 0", done.stderr
-        await door.stop(1)
+        await tls_listener.stop(1)
 
 
 async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
@@ -139,20 +139,20 @@ async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
 
 async def test_plain_http_is_not_answered(tmp_path: Path, pair: Pair) -> None:
     async with S3World(tmp_path / "node") as w:
-        door = await served(w, opened(pair))
-        reader, writer = await asyncio.open_connection("127.0.0.1", door.ports[0])
+        tls_listener = await served(w, opened(pair))
+        reader, writer = await asyncio.open_connection("127.0.0.1", tls_listener.ports[0])
         writer.write(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         async with asyncio.timeout(10):
             assert b"HTTP" not in await reader.read(1000)
         writer.close()
-        await door.stop(1)
+        await tls_listener.stop(1)
 
 
 async def test_old_versions_are_refused(tmp_path: Path, pair: Pair) -> None:
     async with S3World(tmp_path / "node") as w:
-        door = await served(w, opened(pair))
-        assert await seen(door.ports[0], maximum_version=ssl.TLSVersion.TLSv1_2)
-        assert await seen(door.ports[0], minimum_version=ssl.TLSVersion.TLSv1_3)
+        tls_listener = await served(w, opened(pair))
+        assert await seen(tls_listener.ports[0], maximum_version=ssl.TLSVersion.TLSv1_2)
+        assert await seen(tls_listener.ports[0], minimum_version=ssl.TLSVersion.TLSv1_3)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         context.set_ciphers("ALL:@SECLEVEL=0")
@@ -160,8 +160,8 @@ async def test_old_versions_are_refused(tmp_path: Path, pair: Pair) -> None:
             context.minimum_version = ssl.TLSVersion.TLSv1
             context.maximum_version = ssl.TLSVersion.TLSv1_1
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await asyncio.open_connection("127.0.0.1", door.ports[0], ssl=context)
-        await door.stop(1)
+            await asyncio.open_connection("127.0.0.1", tls_listener.ports[0], ssl=context)
+        await tls_listener.stop(1)
 
 
 # --- files that change
@@ -172,14 +172,14 @@ async def test_a_new_pair_is_shown_to_new_connections(
 ) -> None:
     async with S3World(tmp_path / "node") as w:
         certificate = opened(pair)
-        door = await served(w, certificate)
-        port = door.ports[0]
+        tls_listener = await served(w, certificate)
+        port = tls_listener.ports[0]
         assert await seen(port) == der(made["first"][0])
         assert not certificate.refresh(), "nothing has changed"
         put(made["second"], pair)
         assert certificate.refresh()
         assert await seen(port) == der(made["second"][0])
-        await door.stop(1)
+        await tls_listener.stop(1)
 
 
 async def test_the_files_are_looked_at_now_and_then_and_when_told(

@@ -298,7 +298,7 @@ BAD: list[tuple[str, str, str, bytes]] = [
 ]
 
 
-async def test_what_makes_no_sense_is_refused(w: K2vWorld) -> None:
+async def test_invalid_requests_are_refused(w: K2vWorld) -> None:
     for request in BAD:
         answer = await w.call(*request)
         assert (answer.status, answer.code) == (400, "InvalidRequest"), request

@@ -88,8 +88,8 @@ class K2vWorld:
         context = K2vContext(
             node.catalog, node.k2v, world.clock, world.entropy, REGION, lambda: node.layout.ready
         )
-        self.door = await listen(K2vService(context), ["127.0.0.1:0"])
-        self._stack.push_async_callback(stop_listener, self.door)
+        self.listener = await listen(K2vService(context), ["127.0.0.1:0"])
+        self._stack.push_async_callback(stop_listener, self.listener)
         self._stack.callback(node.k2v.end_polls)
         self._session = await enter(aiohttp.ClientSession(auto_decompress=False))
         return self
@@ -116,7 +116,7 @@ class K2vWorld:
         service: str = "k2v",
     ) -> AWSRequest:
         """Return a request that is signed as botocore signs for services other than S3."""
-        url = f"http://127.0.0.1:{self.door.ports[0]}{path}" + (f"?{query}" if query else "")
+        url = f"http://127.0.0.1:{self.listener.ports[0]}{path}" + (f"?{query}" if query else "")
         request = AWSRequest(method, url, headers=dict(headers or {}), data=body)
         request.headers["X-Amz-Content-SHA256"] = hashlib.sha256(body).hexdigest()
         key = key or self.key

@@ -26,7 +26,7 @@ OBJECTS_MAX = 2 * DISK_MIB
 OPTIONS = StoreOptions(block_bytes=64 * KIB, inline_bytes=3 * KIB)
 
 
-async def eat(w: S3World) -> None:
+async def collect_garbage(w: S3World) -> None:
     """Run all garbage collection that follows a deletion, skipping the deletion delay."""
     await w.cascade()
     w.clock.offset_s += BLOCK_DELETE_DELAY_MS // 1000 + 1
@@ -73,7 +73,7 @@ async def test_deletions_make_room(tmp_path: Path) -> None:
                 for number in range(count):
                     assert (await w.call("DELETE", f"/bucket/{number}")).status == 204
                 await w.nothing_left()
-                await eat(w)
+                await collect_garbage(w)
                 assert pack_files(disk / "data") == []
             # The WAL and its spare files take up a few megabytes as they grow.
             assert min(fitted) == pytest.approx(max(fitted), abs=5)

@@ -335,22 +335,22 @@ async def test_a_target_with_the_same_host(w: SiteWorld) -> None:
 
 async def test_a_node_without_a_layout(w: SiteWorld) -> None:
     service = SiteService(replace(w.sites, has_layout=lambda: False))
-    door = await open_listener(service, ["127.0.0.1:0"], clock=w.clock, entropy=w.sites.entropy)
-    w.site_port = door.ports[0]
+    listener = await open_listener(service, ["127.0.0.1:0"], clock=w.clock, entropy=w.sites.entropy)
+    w.site_port = listener.ports[0]
     assert (await w.visit("/")).status == 503
-    await door.stop(1)
+    await listener.stop(1)
 
 
 async def test_unix_sockets(w: SiteWorld, tmp_path: Path) -> None:
     path = tmp_path / "web.sock"
-    door = await listen(SiteService(w.sites), [str(path)], unix_mode=UNIX_SOCKET_MODE)
+    listener = await listen(SiteService(w.sites), [str(path)], unix_mode=UNIX_SOCKET_MODE)
     assert path.stat().st_mode & 0o777 == 0o222
     wire = Wire(*await asyncio.open_unix_connection(str(path)))
     for _ in range(2):
         await wire.send(b"GET / HTTP/1.1\r\nHost: blog\r\n\r\n")
         assert (await wire.answer()).body == PAGES["index.html"]
     wire.close()
-    await door.stop(1)
+    await listener.stop(1)
 
 
 async def test_requests_that_come_at_once(w: SiteWorld) -> None:

@@ -31,12 +31,12 @@ class SiteWorld(S3World):
         self.sites = SiteContext(
             self.names, self.objects, self.clock, SystemEntropy(), root_domain=self._site_root
         )
-        self.site_door = await listen(SiteService(self.sites), ["127.0.0.1:0"])
-        self.site_port = self.site_door.ports[0]
+        self.site_listener = await listen(SiteService(self.sites), ["127.0.0.1:0"])
+        self.site_port = self.site_listener.ports[0]
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await stop_listener(self.site_door)
+        await stop_listener(self.site_listener)
         await super().__aexit__()
 
     async def site(

@@ -19,7 +19,7 @@ from garage_lite.node import Node
 from tests.core.blocks_on_disk import named
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop
-from tests.sim.harness.network import Weather
+from tests.sim.harness.network import LinkConditions
 
 BUCKET = BucketId(b"B" * 32)
 MIB = 1 << 20
@@ -123,8 +123,10 @@ async def block_cluster(
     """Yield a cluster whose nodes are running and connected, and stop them on exit."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, SimLoop)
-    weather = Weather(delay=delay, jitter=0, bytes_per_second=bytes_per_second)
-    cluster = Cluster(loop, seed, nodes, copies, spare=spare, weather=weather, block_bytes=MIB)
+    link_conditions = LinkConditions(delay=delay, jitter=0, bytes_per_second=bytes_per_second)
+    cluster = Cluster(
+        loop, seed, nodes, copies, spare=spare, link_conditions=link_conditions, block_bytes=MIB
+    )
     await cluster.start()
     yield BlockCluster(cluster)
     for node in cluster.nodes:

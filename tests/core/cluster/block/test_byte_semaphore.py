@@ -18,7 +18,7 @@ from garage_lite.core.errors import Unavailable
 from tests.sim.harness.loop import SimClock, run
 
 
-def test_who_comes_first_is_served_first_and_nothing_is_lost() -> None:
+def test_waiters_are_served_in_order_and_no_permit_is_lost() -> None:
     async def scenario() -> None:
         permits = ByteSemaphore(10)
         order: list[int] = []
@@ -44,7 +44,7 @@ def test_who_comes_first_is_served_first_and_nothing_is_lost() -> None:
         run(scenario(), seed)
 
 
-def test_who_is_called_off_while_he_is_served_gives_back() -> None:
+def test_a_waiter_cancelled_as_it_is_served_returns_its_permits() -> None:
     async def scenario() -> None:
         permits = ByteSemaphore(4)
         rounds = [asyncio.create_task(_hold(permits)) for _ in range(3)]

@@ -87,12 +87,12 @@ def test_a_block_is_found_after_more_changes_than_the_layout_remembers() -> None
     async def scenario() -> None:
         async with block_cluster(1, 1, spare=1) as w:
             block = await w.put(0, noise(1, MIB), 1)
-            w.cluster.network.weather.bytes_per_second = 20_000
+            w.cluster.network.link_conditions.bytes_per_second = 20_000
             for by in (0, *[1] * (RETIRED_MAX + 1)):
                 await w.cluster.change_layout(by, [1])
                 await settle_layout(w)
             assert w.holders(block) == [0]
-            w.cluster.network.weather.bytes_per_second = float("inf")
+            w.cluster.network.link_conditions.bytes_per_second = float("inf")
             assert await w.get(1, block) == noise(1, MIB)
 
     run(scenario())
@@ -127,7 +127,7 @@ def unlisted(call: str, path: str) -> int:
     return errno.EIO if call == "names" and is_folder else 0
 
 
-def test_a_disk_that_hiccups_holds_back_no_block() -> None:
+def test_a_transient_disk_error_holds_back_no_block() -> None:
     async def scenario() -> None:
         async with block_cluster(4, 3, spare=1) as w:
             blocks = [await w.put(n % 4, noise(n, 500), n) for n in range(24)]

@@ -199,7 +199,9 @@ def test_a_node_that_was_given_up_is_told_and_fetches_the_block_itself() -> None
         (b"", False, 0),
     ],
 )
-def test_a_lying_sender_stores_nothing(lie: bytes, compressed: bool, size: int) -> None:
+def test_a_block_that_differs_from_its_announcement_is_not_stored(
+    lie: bytes, compressed: bool, size: int
+) -> None:
     async def scenario() -> None:
         async with block_cluster() as w:
             block = named(A)
@@ -265,7 +267,7 @@ def test_what_is_no_block_is_refused(payload: Any) -> None:
     run(scenario())
 
 
-def test_the_local_file_then_the_nearest_then_whoever_has_it() -> None:
+def test_reads_try_the_local_file_then_the_nearest_node_then_the_others() -> None:
     async def scenario() -> None:
         async with block_cluster(delay=0.05) as w:
             block = await w.put(0, A, 1)

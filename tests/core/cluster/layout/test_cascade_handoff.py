@@ -36,7 +36,9 @@ PART = part_row(BUCKET, VersionId(bytes(16)), 1, VersionTimestamp(2, 0, VersionI
         pytest.param(PART, [], True, id="a part that may have replaced nothing"),
     ],
 )
-def test_what_surely_goes_is_eaten(cause: bytes, rows: list[Update], stays: bool) -> None:
+def test_a_cascade_deletes_only_data_that_is_certainly_unused(
+    cause: bytes, rows: list[Update], stays: bool
+) -> None:
     async def scenario() -> None:
         async with block_cluster(4) as w:
             block = await put(w, rows_of(named(A), len(A), 1))

@@ -67,7 +67,7 @@ def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all(
     run(main())
 
 
-def test_an_emptied_node_that_was_alone_waits_for_the_word_of_who_comes() -> None:
+def test_an_emptied_node_that_was_isolated_waits_for_a_returning_peer() -> None:
     """The node is isolated long enough to serve reads by itself, as the survivor of two would."""
 
     async def main() -> None:
@@ -169,7 +169,7 @@ def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -
     run(main())
 
 
-def test_a_disk_that_lied_for_a_few_seconds_is_found_out() -> None:
+def test_a_disk_that_lost_a_few_seconds_of_synced_writes_is_detected() -> None:
     """The disk reported rows as durable that a power cut then lost."""
 
     async def main() -> None:

@@ -249,7 +249,7 @@ async def test_nor_because_another_replica_tells_that_it_gave_it_up(
 
 
 @simulated
-async def test_what_a_quorum_gave_up_is_not_chosen_by_whoever_finishes_it() -> None:
+async def test_a_proposal_that_a_quorum_aborted_is_not_chosen_by_a_later_proposer() -> None:
     async with Replicas(3) as w:
         await w[0].write(small(1))
         await accepted(w, multipart(2), 0)
@@ -283,7 +283,7 @@ async def part_numbers(w: Replicas, reader: int) -> list[bytes]:
     return list(found.values())
 
 
-async def eat(w: Replicas) -> None:
+async def run_cascades(w: Replicas) -> None:
     for _ in range(3):
         for number in range(3):
             await CascadeWorker(w[number], BlockLeases(), w.members[number].clock).work()
@@ -312,7 +312,7 @@ async def test_a_part_that_turns_out_void_takes_no_acknowledged_one_away() -> No
         await w[2].write([data_of(60)[1]])
         await asyncio.sleep(1)
         assert w.members[0].holds(new.key) == b""
-        await eat(w)
+        await run_cascades(w)
         for reader in (0, 2):
             assert await part_numbers(w, reader) == [ident(50)]
         page = data_of(50)[0]
@@ -327,7 +327,7 @@ async def test_a_replaced_part_goes_with_its_data_once_the_newer_is_at_a_quorum(
         await w[1].write([new])
         await asyncio.sleep(1)
         assert await part_numbers(w, 0) == [ident(60)]
-        await eat(w)
+        await run_cascades(w)
         assert await part_numbers(w, 2) == [ident(60)]
         for member in w.members:
             assert not member.holds(old.key) and not member.holds(data_of(50)[0].key)
@@ -337,7 +337,7 @@ async def test_a_replaced_part_goes_with_its_data_once_the_newer_is_at_a_quorum(
 
 @pytest.mark.parametrize("holders", [(0, 1), (1, 2), (0,), (0, 1, 2)])
 @simulated
-async def test_whoever_finishes_a_proposal_asks_for_its_conditions(holders: tuple[int]) -> None:
+async def test_finishing_another_nodes_proposal_checks_its_conditions(holders: tuple[int]) -> None:
     """The proposal's preconditions no longer hold on `holders`.
 
     It must not be chosen if the holders that had not yet accepted it form a quorum.
@@ -432,7 +432,7 @@ async def test_many_removals_take_little_longer_than_one() -> None:
         leader = next(number for number in range(3) if w[number].is_first_replica(PREFIX))
         worker = CascadeWorker(w[leader], BlockLeases(), w.members[leader].clock)
 
-        async def eaten(*numbers: int) -> float:
+        async def cascade_seconds(*numbers: int) -> float:
             old, new = (
                 [
                     version(number + more, kind=VersionKind.BLOCKS, key=b"%d" % number)
@@ -450,6 +450,6 @@ async def test_many_removals_take_little_longer_than_one() -> None:
             assert not any(member.holds(row.key) for member in w.members for row in old)
             return took
 
-        one = await eaten(2)
+        one = await cascade_seconds(2)
         assert one > 0
-        assert await eaten(*range(10, 74, 2)) <= 5 * one
+        assert await cascade_seconds(*range(10, 74, 2)) <= 5 * one

@@ -37,7 +37,7 @@ def test_an_answer_behind_the_quorum_does_not_disturb_the_repair(turns: int) -> 
         run(read(), seed)
 
 
-def test_who_gets_its_rows_back_costs_a_round_trip_only_now_and_then() -> None:
+def test_a_recovering_replica_rarely_costs_a_round_trip() -> None:
     """The recovering replica is the nearest one, and it keeps accepting writes throughout."""
 
     async def scenario() -> None:

@@ -215,7 +215,7 @@ def test_what_is_left_behind_is_settled_for_all() -> None:
     run_on(test)
 
 
-def test_who_was_outbid_and_then_helps_another_is_not_outbid_by_itself() -> None:
+def test_a_preempted_proposer_that_helps_another_does_not_preempt_itself() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 0, 1, 2)
         higher = [w[2].next_timestamp() + 1_000_000, node_id(2)]

@@ -31,7 +31,7 @@ HOLD_SECONDS = HOLD_US / 1_000_000
 GRANT_SECONDS = GRANT_US / 1_000_000
 
 
-class Office:
+class Operations:
     """The bucket and access key operations of one node."""
 
     def __init__(self, w: Replicas, number: int, catalog: CatalogCache) -> None:
@@ -50,7 +50,7 @@ class Office:
         return Permission.READ in found.permissions_of(key) and self.catalog.key(key) is not None
 
 
-Scene = Callable[[Replicas, list[Office]], Awaitable[None]]
+Scene = Callable[[Replicas, list[Operations]], Awaitable[None]]
 
 
 def play(
@@ -69,18 +69,18 @@ def play(
 
     async def main() -> None:
         async with Replicas(nodes, holding, mode, holding) as w:
-            offices = [Office(w, n, await CatalogCache.load(w[n])) for n in range(nodes)]
+            offices = [Operations(w, n, await CatalogCache.load(w[n])) for n in range(nodes)]
             if keep:
-                for office in offices:
-                    office.settings.start()
-                    assert office.settings.valid in (True, False)
+                for operations in offices:
+                    operations.settings.start()
+                    assert operations.settings.valid in (True, False)
                 await asyncio.sleep(GRANT_SECONDS + 1)
             await scene(w, offices)
 
     run(main())
 
 
-async def opened(one: Office) -> tuple[BucketId, str]:
+async def opened(one: Operations) -> tuple[BucketId, str]:
     """Create a bucket and an access key that may read it."""
     bucket, key = await one.buckets.create(global_alias="photos"), await one.keys.create("phone")
     await one.buckets.allow(bucket, key.id, Permission.READ)
@@ -88,7 +88,7 @@ async def opened(one: Office) -> tuple[BucketId, str]:
 
 
 def test_a_change_is_seen_at_once_by_all() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         one, two, three = offices
         bucket, key = await opened(one)
         assert two.catalog.is_fresh and await two.may_read(bucket, key)
@@ -106,7 +106,7 @@ def test_a_change_is_seen_at_once_by_all() -> None:
 
 
 def test_a_node_cut_off_loses_its_lease_before_a_change_is_acknowledged() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         one, _, three = offices
         bucket, key = await opened(one)
         assert await three.may_read(bucket, key)
@@ -125,7 +125,7 @@ def test_a_node_cut_off_loses_its_lease_before_a_change_is_acknowledged() -> Non
 
 
 def test_a_node_long_gone_costs_nothing() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         w.cut(2)
         await asyncio.sleep(GRANT_SECONDS + 1)
@@ -137,7 +137,7 @@ def test_a_node_long_gone_costs_nothing() -> None:
 
 
 def test_a_silent_node_is_waited_for_no_longer_than_its_lease() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         w.freeze(2)
         with w.taken() as cost:
@@ -151,8 +151,8 @@ def test_a_silent_node_is_waited_for_no_longer_than_its_lease() -> None:
     play(scene)
 
 
-def test_a_new_bucket_or_key_does_not_wait_and_is_found_by_who_looks() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+def test_a_new_bucket_or_key_does_not_wait_and_is_found_on_lookup() -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         one, _, three = offices
         w.freeze(2)
         with w.taken() as cost:
@@ -177,7 +177,7 @@ def test_a_new_bucket_or_key_does_not_wait_and_is_found_by_who_looks() -> None:
 
 
 def test_an_edit_of_what_is_new_elsewhere_is_found() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         w.freeze(2)
         bucket, key = await offices[0].buckets.create(), await offices[0].keys.create("phone")
         w.thaw(2)
@@ -188,7 +188,7 @@ def test_an_edit_of_what_is_new_elsewhere_is_found() -> None:
 
 
 def test_strangers_cost_few_messages() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         async def strange(number: int) -> None:
             with pytest.raises(NoSuchBucket):
                 await offices[0].catalog.find(f"no-{number}")
@@ -202,7 +202,7 @@ def test_strangers_cost_few_messages() -> None:
 
 
 def test_a_node_that_nobody_asks_is_silent_until_it_is_asked() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         await asyncio.sleep(IDLE_US / 1_000_000)
         with w.taken() as cost:
             await asyncio.sleep(60)
@@ -222,8 +222,8 @@ def test_a_node_that_nobody_asks_is_silent_until_it_is_asked() -> None:
     ("nodes", "mode"),
     [(1, Consistency.CONSISTENT), (2, Consistency.CONSISTENT), (3, Consistency.DEGRADED)],
 )
-def test_who_may_read_alone_asks_nobody(nodes: int, mode: Consistency) -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+def test_a_node_that_may_read_locally_asks_no_peer(nodes: int, mode: Consistency) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         with w.taken() as cost:
             await asyncio.sleep(60)
             assert offices[0].catalog.is_fresh
@@ -234,7 +234,7 @@ def test_who_may_read_alone_asks_nobody(nodes: int, mode: Consistency) -> None:
 
 
 def test_two_nodes_change_settings_together_only() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         w.cut(1)
         assert await offices[1].may_read(bucket, key)
@@ -245,7 +245,7 @@ def test_two_nodes_change_settings_together_only() -> None:
 
 
 def test_a_node_without_a_role_asks_every_time() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         outsider = offices[3]
         assert not outsider.catalog.is_fresh
@@ -259,7 +259,7 @@ def test_a_node_without_a_role_asks_every_time() -> None:
 
 
 def test_a_lease_counts_in_the_layout_as_it_is_now() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         assert offices[0].is_fresh()
         await w.move_to(2, 3, 4)
@@ -267,19 +267,19 @@ def test_a_lease_counts_in_the_layout_as_it_is_now() -> None:
         assert await offices[4].may_read(bucket, key)
         await offices[4].buckets.deny(bucket, key, Permission.READ)
         assert not await offices[0].may_read(bucket, key)
-        await asyncio.gather(*(office.catalog.fetch_latest() for office in offices))
+        await asyncio.gather(*(operations.catalog.fetch_latest() for operations in offices))
         await w.finish_moving()
         assert not await offices[3].may_read(bucket, key)
 
     play(scene, 5, holding=3)
 
 
-def test_who_was_away_in_a_change_of_layout_learns_of_it() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+def test_a_node_that_missed_a_layout_change_learns_of_it() -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         before = w.members[2].layout.history
         await w.move_to(0, 1, 2, 3)
-        await asyncio.gather(*(office.catalog.fetch_latest() for office in offices))
+        await asyncio.gather(*(operations.catalog.fetch_latest() for operations in offices))
         await w.finish_moving()
         await w.forget_layout(2, before)
         await offices[2].catalog.fetch_latest()
@@ -292,7 +292,7 @@ def test_who_was_away_in_a_change_of_layout_learns_of_it() -> None:
 def test_a_node_that_has_missed_much_reads_it_all(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(settings_lease, "SETTINGS_FEED_ROWS_MAX", 50)
 
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         w.page_rows = 40
         w.cut(2)
         rows = [Bucket(BucketId(n.to_bytes(32, "big")), 0) for n in range(100)]
@@ -305,7 +305,7 @@ def test_a_node_that_has_missed_much_reads_it_all(monkeypatch: pytest.MonkeyPatc
 
 
 def test_the_same_row_twice_at_once_is_durable_for_both() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket = Bucket(BucketId(bytes(32)), 0)
         row = Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
 
@@ -318,18 +318,18 @@ def test_the_same_row_twice_at_once_is_durable_for_both() -> None:
     play(scene, keep=False)
 
 
-def test_who_may_have_lost_settings_counts_for_nobody() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+def test_a_node_that_may_have_lost_settings_counts_in_no_quorum() -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
         w[2].rows.can_serve = lambda key: False
         await asyncio.sleep(HOLD_SECONDS + 1)
         assert await offices[2].may_read(bucket, key), "two others know"
         w.cut(1)
         await asyncio.sleep(HOLD_SECONDS + 1)
-        for office in offices[::2]:
-            assert not office.is_fresh()
+        for operations in offices[::2]:
+            assert not operations.is_fresh()
             with pytest.raises(QuorumNotReached):
-                await office.catalog.ensure_fresh()
+                await operations.catalog.ensure_fresh()
 
     play(scene)
 
@@ -338,7 +338,7 @@ def test_a_layout_that_moves_on_while_all_settings_are_fetched_is_caught_up_with
     """The lease was granted under the old layout, and the row reads are rejected under the new
     one."""
 
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         ask = w[0].settings._quorum.read_responses
         refused: list[NodeId] = []
 
@@ -372,7 +372,7 @@ def test_what_is_no_question_is_refused() -> None:
         (APPLIED, [1, [[OBJECT_ROW, b"value"]]]),
     ]
 
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         for endpoint, payload in questions:
             answer = await w.answer(0, 1, endpoint, payload)
             assert isinstance(answer, PeerFailed), payload
@@ -385,7 +385,7 @@ def test_what_is_no_question_is_refused() -> None:
 
 
 def test_what_changes_while_a_question_waits_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         run, number, _ = await w.answer(0, 1, RENEW, [1, None])
         row = Update(catalog_row(Table.BUCKET, bytes(32)), Bucket(BucketId(bytes(32)), 1).encode())
 
@@ -403,7 +403,7 @@ def test_what_changes_while_a_question_waits_is_told(monkeypatch: pytest.MonkeyP
 def test_what_is_no_lease_is_not_held() -> None:
     answers: list[Any] = [None, [], [b"run", 1, [b"\x01\x00a"]], [b"run", 1, [b"x", b"y"]]]
 
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         told = iter(answers)
 
         async def wrong(request: Any) -> Any:
@@ -420,8 +420,8 @@ def test_what_is_no_lease_is_not_held() -> None:
     play(scene, keep=False)
 
 
-def test_who_does_not_say_what_he_has_granted_is_waited_for() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+def test_a_node_that_does_not_report_its_grants_is_waited_for() -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         bucket, key = await opened(offices[0])
 
         async def wrong(request: Any) -> Any:
@@ -438,7 +438,7 @@ def test_who_does_not_say_what_he_has_granted_is_waited_for() -> None:
 def test_a_node_without_a_role_knows_at_once_what_was_made_on_it() -> None:
     """The node's rows count in no quorum, but a command that creates a key also displays it."""
 
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         spare = offices[3]
         key = await spare.keys.create("made here")
         assert spare.catalog.key(key.id) is not None
@@ -447,7 +447,7 @@ def test_a_node_without_a_role_knows_at_once_what_was_made_on_it() -> None:
 
 
 def test_a_node_with_a_slow_disk_knows_at_once_what_was_made_on_it() -> None:
-    async def scene(w: Replicas, offices: list[Office]) -> None:
+    async def scene(w: Replicas, offices: list[Operations]) -> None:
         slow = offices[0]
         w.members[0].delay_disk(ROUND_TRIP * 5)
         key = await slow.keys.create("made here")

@@ -61,7 +61,7 @@ def test_a_sync_that_began_before_the_change_does_not_count() -> None:
     run(scenario())
 
 
-def test_a_failure_is_told_to_those_who_asked_for_it() -> None:
+def test_a_failed_sync_is_reported_to_its_callers() -> None:
     async def scenario() -> None:
         files = Counted()
         syncs = DirectorySyncs(files, ThreadPoolExecutor())

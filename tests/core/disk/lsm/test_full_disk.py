@@ -76,7 +76,7 @@ def test_a_full_disk_can_be_emptied() -> None:
     run(scenario())
 
 
-def test_starts_eat_no_room() -> None:
+def test_restarts_use_no_more_space() -> None:
     """Each start opens a new WAL file, but reuses an old one if there is no space for another.
 
     Deletions still work when there is no free space at all.

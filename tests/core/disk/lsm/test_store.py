@@ -330,7 +330,7 @@ async def test_a_journal_leaves_direct_writes_where_they_are_refused(tmp_path: P
     file.close()
 
 
-async def test_a_fault_of_who_is_told_touches_no_other_write(
+async def test_a_failing_callback_affects_no_other_write(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = await open_real(tmp_path)

@@ -56,7 +56,7 @@ async def test_a_router_that_refuses_says_why(pcp: bool, result: int, reason: st
             await router.map(3901)
 
 
-async def test_it_is_asked_again_for_as_long_as_somebody_wants_it(
+async def test_a_mapping_is_renewed_while_it_is_needed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(router_module, "CHECK_SECONDS", 0.01)

@@ -148,7 +148,7 @@ async def test_an_invitation_is_listed_and_taken_back() -> None:
     first, second = here.invitations()
     by_joiner = {each.joined: each for each in (first, second)}
     assert by_joiner.keys() == {JOINER.node, None}
-    assert network_key(used.secret).hex() not in repr(here.invitations()), "it opens the door"
+    assert network_key(used.secret).hex() not in repr(here.invitations()), "it admits a node"
     for wrong in ("", "x", by_joiner[None].id + "0"):
         with pytest.raises(InvalidArgument, match="no open invitation"):
             await here.revoke(wrong)

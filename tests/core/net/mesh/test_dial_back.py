@@ -38,7 +38,7 @@ async def test_peers_tell_which_addresses_lead_here() -> None:
         await full_mesh([a, b, c])
 
 
-async def test_nobody_is_made_to_knock_at_doors_all_day() -> None:
+async def test_invalid_and_excessive_dial_back_requests_are_refused() -> None:
     async with nodes(2) as (a, b):
         helper = helped_by(b)
         for nonsense in (None, "x", [5], ["x"], ["127.0.0.1:1"] * 99):

@@ -75,7 +75,7 @@ async def test_a_removed_key_stays_out() -> None:
         assert await fault_of(invitation) is JoinFault.REMOVED
 
 
-async def test_who_is_in_between_learns_nothing() -> None:
+async def test_a_man_in_the_middle_learns_nothing() -> None:
     """An impostor at the inviting node's address cannot complete the join.
 
     The impostor has neither the inviting node's key nor the invitation's secret. It fails even when

@@ -61,7 +61,7 @@ async def test_one_link_carries_calls_both_ways() -> None:
         assert len(a.running._links.links_to(b.id)) == len(b.running._links.links_to(a.id)) == 1
 
 
-async def test_wide_frames_go_to_whom_they_suit() -> None:
+async def test_wide_frames_are_sent_only_as_each_peer_supports_them() -> None:
     """The second node predates wide frames, and the third has no AES instructions."""
     async with nodes(3) as (a, old, slow):
         del old.running._local.facts[WIDE_CIPHERS_FACT]
@@ -441,7 +441,7 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
 
 
 @pytest.mark.parametrize("who_calls", ["the twin", "the other"])
-async def test_a_refused_twin_is_one_until_it_is_accepted(
+async def test_a_refused_duplicate_is_flagged_until_it_is_accepted(
     who_calls: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hello_exchange, "ACCEPTED_SECONDS", 0.2)
@@ -490,7 +490,9 @@ async def test_another_protocol_version_is_refused(caplog: pytest.LogCaptureFixt
         writer.close()
 
 
-async def test_garbage_and_half_handshakes_harm_nobody(caplog: pytest.LogCaptureFixture) -> None:
+async def test_garbage_and_incomplete_handshakes_affect_no_peer(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     caplog.set_level(logging.WARNING)
     async with nodes(2) as (a, b):
         place = address_of(a)

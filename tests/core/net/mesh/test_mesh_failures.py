@@ -169,7 +169,9 @@ async def test_no_call_takes_longer_than_configured() -> None:
         ("mesh/relay", "me"),
     ],
 )
-async def test_nonsense_is_refused_and_harms_nobody(endpoint: str, payload: Any) -> None:
+async def test_malformed_messages_are_refused_and_affect_no_peer(
+    endpoint: str, payload: Any
+) -> None:
     async with nodes(2) as (a, b):
         await b.running.connect_to(a.peer)
         with pytest.raises(PeerFailed):
@@ -179,7 +181,7 @@ async def test_nonsense_is_refused_and_harms_nobody(endpoint: str, payload: Any)
 
 
 @pytest.mark.parametrize("fact", [b"x" * FACTS_BYTES_MAX, [["deep"] * 2000]])
-async def test_who_tells_too_much_is_no_peer(fact: Any) -> None:
+async def test_a_peer_with_oversized_facts_is_refused(fact: Any) -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
         b.running.publish_fact("much", lambda: fact)
         with pytest.raises(PeerFailed):
@@ -235,7 +237,7 @@ async def test_garbage_after_the_handshake_is_told_in_one_line(
         assert await good.can_call(a)
 
 
-async def test_who_holds_the_secret_and_is_no_node_keeps_none_out(
+async def test_a_non_member_with_the_secret_cannot_keep_nodes_out(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A removed node fails the hello exchange, but it can still open links and leave them open."""

@@ -58,7 +58,7 @@ def test_a_damaged_secret_is_no_reason_for_a_new_identity(tmp_path: Path, length
     assert (tmp_path / "node_key").read_bytes() == damaged
 
 
-def test_a_disk_that_hiccups_is_no_reason_for_a_new_identity(
+def test_a_transient_disk_error_creates_no_new_identity(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     key = load_or_create_node_key(FILES, str(tmp_path), ENTROPY)

@@ -37,7 +37,7 @@ NODES = pytest.mark.parametrize("nodes", [1, 3])
 
 @NODES
 @simulated
-async def test_a_value_is_overwritten_by_who_has_read_it(nodes: int) -> None:
+async def test_a_value_is_overwritten_by_a_client_that_has_read_it(nodes: int) -> None:
     async with K2vNodes(nodes) as w:
         await w.put(0, b"a", b"one")
         read = await w.get(-1, b"a")
@@ -174,7 +174,7 @@ async def test_stamps_go_on_after_a_restart() -> None:
 
 
 @simulated
-async def test_who_has_lost_his_rows_stamps_under_another_id() -> None:
+async def test_a_node_that_lost_its_rows_stamps_under_another_id() -> None:
     async with K2vNodes(3) as w:
         await w.put(0, b"a", b"one")
         w.members[0].clock.skew_us = -(10**9)

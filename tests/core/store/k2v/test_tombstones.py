@@ -64,7 +64,7 @@ async def test_a_deleted_item_is_forgotten_by_all_when_its_day_has_passed() -> N
 
 
 @simulated
-async def test_who_writes_to_a_deleted_item_keeps_it() -> None:
+async def test_a_write_to_a_deleted_item_keeps_it() -> None:
     async with Syncing(3) as w:
         await asyncio.sleep(1)
         for node in range(3):

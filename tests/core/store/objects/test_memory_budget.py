@@ -91,7 +91,7 @@ async def test_more_than_all_is_all() -> None:
     assert budget.free == 100
 
 
-async def test_who_gives_up_waiting_leaves_no_trace() -> None:
+async def test_a_cancelled_waiter_leaves_no_trace() -> None:
     budget = MemoryBudget(100, reclaim_after_s=60)
     first, second, third = (budget.reservation(lambda: None) for _ in range(3))
     await first.acquire(60, 60)
@@ -211,7 +211,7 @@ async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Pat
         assert w.budget.free == w.budget.total
 
 
-async def test_all_who_stand_still_make_way_at_once() -> None:
+async def test_all_stalled_reservations_are_reclaimed_at_once() -> None:
     """Regression test: paused videos were reclaimed only four times a second, blocking everyone."""
     budget = MemoryBudget(100, reclaim_after_s=60)
 

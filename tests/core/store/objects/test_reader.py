@@ -15,7 +15,7 @@ from garage_lite.web.http.response import HttpResponse, send
 from tests.core.store.world import BLOCK, World, pattern
 
 
-def test_patience_shrinks_as_the_queue_grows():
+def test_the_stall_timeout_shrinks_as_the_queue_grows():
     assert patience_seconds(1, 20) == patience_seconds(20, 20) == 0.25
     assert patience_seconds(500, 20) == 0.01
 

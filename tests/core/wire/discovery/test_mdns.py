@@ -89,7 +89,7 @@ def test_one_node_gets_the_name_and_is_found() -> None:
     assert network.ear.now(network.now_ms) == []
 
 
-def test_who_comes_later_takes_the_next_name() -> None:
+def test_a_later_responder_takes_the_next_name() -> None:
     network = Network()
     for number in (1, 2, 3):
         network.add(number)
@@ -98,7 +98,7 @@ def test_who_comes_later_takes_the_next_name() -> None:
     assert len(network.ear.now(network.now_ms)) == 3
 
 
-def test_who_come_together_settle_on_different_names() -> None:
+def test_simultaneous_responders_settle_on_different_names() -> None:
     network = Network()
     for number in range(1, 6):
         network.add(number)

@@ -34,7 +34,7 @@ def peer(seen: str | None, address: str = f"{WORLD}:3901", reached: bool = False
         ([peer(None)], ReachabilityStatus.NOT_REACHABLE),
     ],
 )
-def test_only_who_is_outside_can_tell(
+def test_only_a_peer_outside_the_network_can_confirm_reachability(
     answers: list[DialBackResult], verdict: ReachabilityStatus
 ) -> None:
     assert assess_reachability([HOME], answers).verdict is verdict

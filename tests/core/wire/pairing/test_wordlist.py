@@ -8,7 +8,7 @@ from collections import Counter
 from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phrase, normalize_phrase
 
 
-class Dice:
+class SeededBytes:
     """A source of pseudorandom bytes that are the same in every run."""
 
     def __init__(self) -> None:
@@ -21,12 +21,12 @@ class Dice:
 
 def test_six_words_are_beyond_guessing() -> None:
     assert len(set(WORDS)) == len(WORDS) and len(WORDS) ** 6 > 2**69
-    seen = Counter(new_phrase(Dice(), 30_000).split())
+    seen = Counter(new_phrase(SeededBytes(), 30_000).split())
     assert len(seen) > 0.99 * len(WORDS) and max(seen.values()) < 35, "none is favoured"
 
 
 def test_a_phrase_is_read_as_people_type_it() -> None:
-    phrase = new_phrase(Dice())
+    phrase = new_phrase(SeededBytes())
     words = phrase.split()
     assert len(words) == 6
     for typed in (phrase.upper(), "-".join(words), "".join(words), f"  {'  '.join(words)}\n"):

@@ -45,7 +45,7 @@ async def used_twice(lone: Lone) -> str:
     return bucket
 
 
-async def test_who_uses_a_block(lone: Lone) -> None:
+async def test_the_users_of_a_block_are_listed(lone: Lone) -> None:
     bucket = await used_twice(lone)
     info = await lone.here("GetBlockInfo", {"blockHash": BLOCK[:7]})
     assert info == await lone.here("GetBlockInfo", {"blockHash": BLOCK})

@@ -20,7 +20,7 @@ from tests.web.admin.conftest import HERE, Lone, with_workers
 BLOCK = BlockHash(b"\x07" * 32)
 
 
-async def test_who_is_meant(lone: Lone) -> None:
+async def test_the_node_parameter_selects_nodes(lone: Lone) -> None:
     roles = [{"id": node(n).hex(), "zone": "a", "capacity": GB, "tags": []} for n in (1, 2)]
     await lone.do("UpdateClusterLayout", {"roles": roles})
     await lone.do("ApplyClusterLayout", {"version": 1})

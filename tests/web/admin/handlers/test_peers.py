@@ -79,7 +79,7 @@ async def test_a_peer_that_is_recovering_counts_for_no_quorum(
     ("here", "there", "copies"),
     [(False, False, 2), (False, True, 1), (True, False, 1), (True, True, 1)],
 )
-async def test_who_catches_up_is_no_whole_copy(
+async def test_a_node_that_is_catching_up_counts_as_no_complete_copy(
     lone: Lone, here: bool, there: bool, copies: int
 ) -> None:
     async with nodes(2) as (a, b):
@@ -164,7 +164,7 @@ async def test_invitations_are_listed_and_revoked(lone: Lone) -> None:
                 await call(context, "RevokeClusterInvitation", wrong)
 
 
-async def test_a_node_without_a_door_says_so(lone: Lone) -> None:
+async def test_a_node_without_an_rpc_listener_says_so(lone: Lone) -> None:
     for name in ("InviteClusterNode", "ConnectClusterNodes"):
         assert (await lone.refused(name, [] if name.startswith("C") else {})).code == (
             "NotImplemented"

@@ -12,7 +12,7 @@ from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.web.admin.handlers import statistics
 from garage_lite.web.admin.operations import call
-from tests.core.cluster.direct_peers import Neighbourhood
+from tests.core.cluster.direct_peers import PeerRegistry
 from tests.core.layout.build import GB, node
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone
@@ -81,10 +81,10 @@ async def test_a_node_that_tells_nothing(lone: Lone, told: dict[NodeId, dict[str
 async def test_health_counts_blocks_too(lone: Lone) -> None:
     """If blocks have one replica, losing a node makes its blocks unavailable."""
     await laid_out(lone, data_copies=1)
-    street = Neighbourhood()
+    trio = PeerRegistry()
     endpoints = Endpoints()
-    cluster = unchecked_cluster(HERE, endpoints, street.peers_of(HERE, endpoints))
-    street.peers_of(NODES[1], Endpoints())
+    cluster = unchecked_cluster(HERE, endpoints, trio.peers_of(HERE, endpoints))
+    trio.peers_of(NODES[1], Endpoints())
     health = await call(replace(lone.context, cluster=cluster), "GetClusterHealth", None)
     assert (health["connectedNodes"], health["storageNodes"]) == (2, 3)
     assert 0 < health["partitionsQuorum"] < 256

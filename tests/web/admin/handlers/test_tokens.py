@@ -32,7 +32,7 @@ async def test_a_token_is_shown_once(lone: Lone) -> None:
     assert await lone.do("GetAdminTokenInfo", {"search": text[:5]}) == made
 
 
-async def test_what_is_not_said_of_a_new_token(lone: Lone) -> None:
+async def test_the_defaults_of_a_new_token(lone: Lone) -> None:
     made = await lone.do("CreateAdminToken", {})
     assert made["name"] == "token_20231114_2213"
     assert (made["scope"], made["expiration"], made["expired"]) == (["*"], None, False)

@@ -17,7 +17,7 @@ def worn_out(address: str | None = EVIL, now_s: float = 0.0) -> TokenRateLimiter
     return guesses
 
 
-def test_who_guesses_runs_out_of_tries_and_gets_them_back_with_time() -> None:
+def test_attempts_run_out_and_are_restored_with_time() -> None:
     guesses = worn_out()
     assert guesses.is_limited(EVIL, 0.0) and guesses.is_limited(EVIL, 0.9)
     assert not guesses.is_limited(EVIL, 1.0)
@@ -35,7 +35,7 @@ def test_who_guesses_runs_out_of_tries_and_gets_them_back_with_time() -> None:
         (None, "", "127.0.0.1"),
     ],
 )
-def test_who_is_one_source(address: str | None, same: str, other: str) -> None:
+def test_which_addresses_count_as_one_source(address: str | None, same: str, other: str) -> None:
     guesses = worn_out(address)
     assert guesses.is_limited(same, 0.0) and not guesses.is_limited(other, 0.0)
 

@@ -25,7 +25,7 @@ def test_a_pause_after_ten_and_tries_again_after_it() -> None:
     assert attempts.remaining("10.0.0.1", after) == TRIES_MAX - 1
 
 
-def test_success_forgives() -> None:
+def test_success_resets_the_count_of_failures() -> None:
     attempts = LoginRateLimiter()
     attempts.failed("10.0.0.1", 0)
     attempts.succeeded("10.0.0.1")

@@ -64,7 +64,7 @@ async def test_a_cell(m: Matrix, cell: Cell, caller: str) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_nothing_was_changed_but_by_who_may(m: Matrix) -> None:
+async def test_only_permitted_callers_changed_anything(m: Matrix) -> None:
     listed = (await m.call("GET", f"/{BUCKET}")).xml("ListBucketResult")
     assert listed.child("Contents") is None
     assert (await m.call("HEAD", "/new-bucket")).status == 404

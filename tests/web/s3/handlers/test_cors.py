@@ -145,7 +145,7 @@ async def test_right_answers_and_errors_alike_can_be_read_by_the_page(w: S3World
     assert anonymous.headers["access-control-allow-origin"] == PAGE
 
 
-async def test_who_is_not_allowed_is_told_nothing_but_that_answers_differ(w: S3World) -> None:
+async def test_a_disallowed_origin_gets_only_the_vary_header(w: S3World) -> None:
     for headers in ({"origin": "https://evil"}, {}):
         answer = await w.call("GET", "/bucket/k", headers=headers)
         assert (answer.status, answer.headers["vary"]) == (200, "Origin")

@@ -109,7 +109,7 @@ async def test_signature_version_2_still_counts(w: S3World) -> None:
     assert (await post(w, fields)).code == "InvalidArgument"
 
 
-async def test_who_may_not(w: S3World) -> None:
+async def test_callers_without_write_permission_are_refused(w: S3World) -> None:
     anonymous = await post(w, KEY)
     assert (anonymous.status, anonymous.code) == (403, "AccessDenied")
     bucket = w.names.resolve("bucket")
