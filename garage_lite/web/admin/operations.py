@@ -14,7 +14,7 @@ from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import AdminFields, Authorize, allow_all
+from garage_lite.web.admin.protocol.fields import AdminFields, Authorize
 from garage_lite.web.admin.protocol.operation import AdminOperation, Body
 
 log = logging.getLogger(__name__)
@@ -32,8 +32,17 @@ def bound_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitab
     return {name: partial(call, context, name) for name in context.operations}
 
 
-async def call(
-    context: AdminContext, name: str, parameters: Any, authorize: Authorize = allow_all
+async def call(context: AdminContext, name: str, parameters: Any) -> Any:
+    """Like `call_authorized`, for a caller that may do anything: the console, the command line or
+    another node."""
+
+    async def allow(other: str) -> None: ...
+
+    return await call_authorized(context, name, parameters, allow)
+
+
+async def call_authorized(
+    context: AdminContext, name: str, parameters: Any, authorize: Authorize
 ) -> Any:
     """Run one operation. `parameters` and the result are JSON values; null means no parameters.
 
@@ -70,6 +79,6 @@ async def _on_nodes(
 
     async def here() -> Any:
         members = {wanted.list_member: body} if wanted.list_member else body
-        return await _run(context, wanted, AdminFields(members, "body"))
+        return await _run(context, wanted, AdminFields(members, "body", fields.authorize))
 
     return await on_nodes(context, wanted.name, targets, here, body, wanted.peer_seconds)

@@ -20,6 +20,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Container, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import parse_qsl
@@ -35,7 +36,7 @@ from garage_lite.web.admin.domain_check import check_domain
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.health import FaultProbe
 from garage_lite.web.admin.legacy_paths import LegacyPath, find_legacy_path
-from garage_lite.web.admin.operations import call, operation
+from garage_lite.web.admin.operations import call_authorized, operation
 from garage_lite.web.admin.prometheus import CONTENT_TYPE
 from garage_lite.web.admin.protocol.auth import METRICS, TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -56,9 +57,8 @@ log = logging.getLogger(__name__)
 
 TRUSTED: Final = web.RequestKey("trusted", bool)
 """Set on a request that needs no token because the console has already authenticated it."""
-Observer = Callable[[str, Any], None]
-OBSERVER: Final[web.RequestKey[Observer]] = web.RequestKey("observer")
-"""If set on a request, it is called with the operation's name and parameters before that runs."""
+OBSERVER: Final[web.RequestKey[Callable[[Any], None]]] = web.RequestKey("observer")
+"""If set on a request, it is called with the operation's parameters before that runs."""
 BODY_BYTES_MAX: Final = MIB
 """Large enough for a layout change of 256 nodes with all their tags."""
 BODY_SECONDS_MAX: Final = 30
@@ -225,7 +225,7 @@ class AdminEndpoint:
         wanted = operation(self._context, old.operation)
         members = _legacy_parameters(old, wanted, query)
         if old.members:
-            return _json(await call(self._context, old.operation, members), 200)
+            return await self._call(request, wanted, members)
         return await self._execute(request, wanted, members, token)
 
     async def _execute(
@@ -241,12 +241,15 @@ class AdminEndpoint:
         if wanted.body is not Body.NONE:
             body = _parse_json(await _read_body(request))
             parameters = {**members, "body": body} if wanted.body is Body.MEMBER else body
+        return await self._call(request, wanted, parameters)
+
+    async def _call(
+        self, request: web.BaseRequest, wanted: AdminOperation, parameters: Any
+    ) -> web.Response:
         if observer := request.get(OBSERVER):
-            observer(wanted.name, parameters)
-        result = await call(
-            self._context, wanted.name, parameters, lambda other: self._authorize(request, other)
-        )
-        return _json(result, 200)
+            observer(parameters)
+        authorize = partial(self._authorize, request)
+        return _json(await call_authorized(self._context, wanted.name, parameters, authorize), 200)
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:
         details = {
@@ -260,6 +263,15 @@ class AdminEndpoint:
         if not request.content.is_eof():
             response.force_close()  # the client could keep sending the body forever
         return response
+
+
+def requested_operation(request: web.BaseRequest) -> str | None:
+    """Return the name of the operation that a path of any API version leads to."""
+    version, _, name = request.path.removeprefix("/").partition("/")
+    if version not in ("v0", "v1"):
+        return name if version == "v2" else None
+    old = find_legacy_path(int(version[1]), request.method, name, set(request.rel_url.query))
+    return None if old is None else old.operation
 
 
 def metric_label(request: web.BaseRequest, operations: Container[str]) -> str:

@@ -3,8 +3,8 @@
     /                       the console; /login and /setup/... lead to it
     /static/...             static files; public
     /api/...                endpoints that the pages need in addition to the Admin API
-    /v2/..., /metrics       the Admin API, for a logged-in user; operations that can lose data
-                            also require the password
+    /v2/..., /metrics       the Admin API, for a logged-in user; an operation's declaration says
+                            whether it also requires the password
     /status, /manual/...    public
     all paths of the admin port (web/admin/service.py), for a client with a token
 
@@ -26,7 +26,7 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
-from garage_lite.web.admin.service import OBSERVER, TRUSTED, Observer
+from garage_lite.web.admin.service import OBSERVER, TRUSTED, requested_operation
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import audit, login
 from garage_lite.web.console.state.context import (
@@ -36,6 +36,7 @@ from garage_lite.web.console.state.context import (
     AccessLevel,
     Console,
     RequestContext,
+    Route,
     as_json,
 )
 from garage_lite.web.console.state.page import error_page, see_other
@@ -49,23 +50,6 @@ log = logging.getLogger(__name__)
 
 _ADMIN_PATHS: Final = ("/health", "/check", "/metrics")
 _ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
-_PASSWORD_PROTECTED: Final = (
-    "/v2/ApplyClusterLayout",
-    "/v1/layout/apply",
-    "/v0/layout/apply",
-    "/v2/ClusterLayoutSkipDeadNodes",
-    "/v2/AcceptLosses",
-    "/v2/PurgeBlocks",
-    "/v2/PurgeBucketWrites",
-    "/v2/GiveUpClusterKey",
-    "/v2/SetBackupSchedule",
-    "/v2/CreateAdminToken",
-    "/v2/UpdateAdminToken",
-    "/v2/CreateRecoveryKit",
-    "/api/recovery-kit",
-)
-"""Paths that require the password again, so that an unattended logged-in browser is not enough. The
-legacy paths are listed because they run the same operation, and tokens because they can run any."""
 _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""
@@ -165,16 +149,27 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         if path.startswith("/api/") or is_api:
             return as_json({"code": "LoginNeeded", "message": "Log in first."}, 401)
         return see_other("/login")
-    ctx.on_json = partial(audit.note_fields, ctx, path.removeprefix("/v2/"))
+    _identify_operation(ctx, route)
+    ctx.on_json = partial(audit.note_fields, ctx)
     ctx.on_json(dict(request.query))
-    if path in _PASSWORD_PROTECTED and (route is None or route.method == "POST"):
+    if ctx.operation is not None and ctx.operation.password:
         await login.require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
     if route is None:
-        request[TRUSTED] = True
-        observer: Observer = partial(audit.note_operation, ctx)
-        request[OBSERVER] = observer
+        request[TRUSTED], request[OBSERVER] = True, partial(audit.note_parameters, ctx)
         return await ctx.node.api.serve(request)
     return await route.handler(ctx)
+
+
+def _identify_operation(ctx: RequestContext, route: Route | None) -> None:
+    """Look up the Admin API operation that the request calls, directly or through `route`."""
+    node = ctx.console.node
+    name = requested_operation(ctx.request) if route is None else route.operation
+    if name is not None and node is not None:
+        ctx.operation = node.admin.operations.get(name)
+    if route is None:
+        # Without a node no operation runs, and pages keep polling with POST.
+        is_reading = ctx.operation is not None and ctx.operation.audit_text is None
+        ctx.is_audited = node is not None and not is_reading
 
 
 def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.StreamResponse:

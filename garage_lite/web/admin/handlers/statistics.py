@@ -38,7 +38,8 @@ class _FreeSpace(NamedTuple):
     lower."""
 
 
-@reads("GetClusterStatistics")
+# A count may lag by a moment, and the overview must not wait for nodes that hang.
+@reads("GetClusterStatistics", refresh=False)
 async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     totals = await stored_totals(context)

@@ -24,15 +24,15 @@ Authorize = Callable[[str], Awaitable[object]]
 """Raises AdminError unless the caller may call the operation with this name."""
 
 
-async def allow_all(operation: str) -> None:
-    """The `Authorize` of a caller without a token: the console, the CLI or another node."""
+async def _refuse(operation: str) -> None:
+    raise AdminError("AccessDenied", f"The scope of this token does not include {operation[:100]}")
 
 
 class AdminFields:
     """The members of one JSON object. Read each member, then call `end`."""
 
     def __init__(
-        self, value: Any, what: str = "the request", authorize: Authorize = allow_all
+        self, value: Any, what: str = "the request", authorize: Authorize = _refuse
     ) -> None:
         """Raises AdminError unless `value` is an object or null. Null counts as an empty object."""
         if value is not None and not isinstance(value, dict):

@@ -33,7 +33,7 @@ _REPEAT_SECONDS: Final = 60
 _UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
 _NOT_AUDITED: Final = re.compile(
     r"/language|/setup/(?!claim|restore).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
-    r"(content|present|uploads.*|zip.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
+    r"(content|present|uploads.*|zip.*)"
 )
 
 
@@ -88,6 +88,8 @@ class AuditLog:
         address: str | None,
         status: int,
         details: Mapping[str, Any] | None = None,
+        *,
+        is_batch: bool = False,
     ) -> None:
         """Record a request if it is an audited change. The entry becomes durable shortly
         afterwards. The batches of one operation on a folder or bucket share an entry."""
@@ -103,8 +105,8 @@ class AuditLog:
             "status": status,
             "details": _bounded(details or {}),
         }
-        is_batch = path.startswith("/api/objects/") and "folder" in entry["details"]
-        if self._entries and (is_batch or action == "EmptyBucket"):
+        is_batch |= path.startswith("/api/objects/") and "folder" in entry["details"]
+        if self._entries and is_batch:
             last = self._entries[-1]
             if {**last, "at": now_s} == entry and now_s - last["at"] <= _REPEAT_SECONDS:
                 self._entries.pop()

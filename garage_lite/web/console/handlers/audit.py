@@ -19,6 +19,7 @@ from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.operation import Body
 from garage_lite.web.console.auth.audit import is_audited
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
@@ -38,18 +39,6 @@ _COPIED: Final = {
 }
 """The fields whose text or list of texts is recorded, each with its name in the entry."""
 _COPIED_FOR_FILES: Final = {"folder": "folder", "key": "file", "keys": "file", "to": "to"}
-_VARIANTS: Final = {
-    "UpdateBucket": ("websiteAccess", "quotas", "corsRules", "lifecycleRules"),
-    "UpdateKey": ("name",),
-}
-"""For an operation that can change several things, the fields that have a sentence of their own."""
-_ID_FIELDS: Final = {
-    "AdminToken": "tokenId",
-    "Bucket": "bucketId",
-    "ClusterNode": "node",
-    "Key": "accessKeyId",
-}
-"""What the field `id` names, by the operation's name without its verb."""
 _RIGHTS: Final = ("read", "write", "owner")
 _FAILURES: Final = ("error", "failed", "kept", "problems", "stopped")
 """The fields in which a successful response lists what was not done."""
@@ -78,13 +67,14 @@ def _node_name(admin: AdminContext, text: str) -> str:
 
 def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str, Any]:
     """Return the names in a request's fields, which may be any JSON."""
-    if action == "ConnectClusterNodes" and isinstance(fields, list):
+    operation = None if admin is None else admin.operations.get(action)
+    if operation is not None and operation.body is Body.LIST and isinstance(fields, list):
         fields = {"nodes": fields}
     if not isinstance(fields, dict):
         return {}
     fields = {**_mapping(fields.get("body")), **fields}
-    if id_field := _ID_FIELDS.get(re.sub(r"^[A-Z][a-z]+", "", action)):
-        fields = {id_field: fields.get("id"), **fields}
+    if operation is not None and operation.audit_id is not None:
+        fields = {operation.audit_id: fields.get("id"), **fields}
     if path := _OBJECTS.search(action):
         fields |= {"bucketId": path[1], "toBucketId": fields.get("bucket"), **_moved(fields)}
     found: dict[str, Any] = {}
@@ -95,9 +85,10 @@ def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str
             found[name] = texts if isinstance(value, list) else texts[0]
     if rights := [right for right in _RIGHTS if _mapping(fields.get("permissions")).get(right)]:
         found["rights"] = rights
-    if variant := _variant(action, fields, found):
+    choose = operation and operation.audit_variant
+    if variant := choose(fields) if choose else _variant(action, fields, found):
         found["variant"] = variant
-    return found if admin is None else found | _resolved(admin, action, fields)
+    return found if admin is None else found | _resolved(admin, fields)
 
 
 def _moved(fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -113,11 +104,6 @@ def _moved(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -> str | None:
     """Return which form of an action was requested, if its sentence depends on that."""
-    if action in _VARIANTS:
-        changed = [field for field in _VARIANTS[action] if fields.get(field) is not None]
-        return changed[0] if len(changed) == 1 else None
-    if action == "RestoreBucket" and "to" in fields:
-        return None if fields.get("confirm") else "preview"
     if action.endswith("/delete"):
         return next((name for name in ("file", "folder") if name in names), None)
     if fields.get("verb") in ("restart_box", "switch_off"):
@@ -126,7 +112,7 @@ def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -
     return None if not isinstance(enabled, bool) else "on" if enabled else "off"
 
 
-def _resolved(admin: AdminContext, action: str, fields: dict[str, Any]) -> dict[str, Any]:
+def _resolved(admin: AdminContext, fields: dict[str, Any]) -> dict[str, Any]:
     """Return the names of the buckets, keys, tokens and nodes whose ids are in `fields`."""
     found: dict[str, Any] = {}
     ids = {name: text for name, text in fields.items() if text and isinstance(text, str)}
@@ -144,7 +130,7 @@ def _resolved(admin: AdminContext, action: str, fields: dict[str, Any]) -> dict[
     nodes = [ids.get("node")]
     if isinstance(fields.get("roles"), list):
         nodes = [_mapping(role).get("id") for role in fields["roles"]]
-    if action == "ConnectClusterNodes" and isinstance(peers := fields.get("nodes"), list):
+    if isinstance(peers := fields.get("nodes"), list):
         nodes = [peer.partition("@")[0] for peer in peers if isinstance(peer, str)]
     if names := [_node_name(admin, node) for node in nodes if isinstance(node, str)]:
         found["node"] = names
@@ -159,23 +145,29 @@ def _admin(ctx: RequestContext) -> AdminContext | None:
     return None if ctx.console.node is None else ctx.console.node.admin
 
 
-def note_fields(ctx: RequestContext, action: str, fields: Any) -> None:
+def _is_audited(ctx: RequestContext) -> bool:
+    # Without a session, anyone could push real entries out of the log.
+    return bool(ctx.session and ctx.is_audited and is_audited(ctx.request.method, ctx.request.path))
+
+
+def note_fields(ctx: RequestContext, fields: Any) -> None:
     """Add the names in `fields` to the request's audit entry, if it will have one."""
-    if ctx.session is not None and is_audited(ctx.request.method, ctx.request.path):
+    if _is_audited(ctx):
+        action = ctx.request.path if ctx.operation is None else ctx.operation.name
         ctx.audited |= details_of(_admin(ctx), action, fields)
 
 
-def note_operation(ctx: RequestContext, name: str, parameters: Any) -> None:
-    """Like `note_fields`, for an Admin API operation, which a legacy path does not name."""
-    ctx.audited["operation"] = name
-    note_fields(ctx, name, parameters)
+def note_parameters(ctx: RequestContext, parameters: Any) -> None:
+    """Like `note_fields`, and name the Admin API operation, which a legacy path does not."""
+    assert ctx.operation is not None
+    ctx.audited["operation"] = ctx.operation.name
+    note_fields(ctx, parameters)
 
 
 def record(ctx: RequestContext, response: web.StreamResponse) -> None:
     """Add a finished request to the log."""
     request = ctx.request
-    # Without a session, anyone could push real entries out of the log.
-    if ctx.session is None or not ctx.is_audited or not is_audited(request.method, request.path):
+    if not _is_audited(ctx):
         return
     result = _result(response)
     if response.status == 200 and (
@@ -186,7 +178,13 @@ def record(ctx: RequestContext, response: web.StreamResponse) -> None:
         ctx.audited["node"] = result["hostname"]
     about = request.rel_url.query.get("id", "")
     ctx.console.audit.record(
-        request.method, request.path, about, request.remote, response.status, ctx.audited
+        request.method,
+        request.path,
+        about,
+        request.remote,
+        response.status,
+        ctx.audited,
+        is_batch=ctx.operation is not None and ctx.operation.audit_batches,
     )
 
 

@@ -7,6 +7,7 @@ GET    /api/session         the current session: {"id", "language", "version", "
 GET    /api/sessions        all logged-in browsers
 DELETE /api/sessions/<id>   end one session; "all" ends all except the current one
 POST   /api/password        {"old", "new"}: end all sessions and start a new one for the caller
+GET    /api/password-operations   the Admin API operations that need the password again
 """
 
 from __future__ import annotations
@@ -179,6 +180,10 @@ async def require_password(ctx: RequestContext, password: str) -> None:
     console.rate_limiter.succeeded(address)
 
 
+async def list_password_operations(ctx: RequestContext) -> web.StreamResponse:
+    return as_json([name for name, each in ctx.node.admin.operations.items() if each.password])
+
+
 async def change_password(ctx: RequestContext) -> web.StreamResponse:
     console, fields = ctx.console, await ctx.json()
     old, new = str(fields.get("old", "")), str(fields.get("new", ""))
@@ -202,4 +207,5 @@ ROUTES: Final = (
     Route("GET", "/api/sessions", list_sessions),
     Route("DELETE", "/api/sessions/{id}", end_session),
     Route("POST", "/api/password", change_password),
+    Route("GET", "/api/password-operations", list_password_operations),
 )

@@ -151,5 +151,5 @@ ROUTES: Final = (
     Route("POST", "/api/pairing/look", preview_join),
     Route("POST", "/api/pairing/adopt", pair),
     Route("GET", "/api/nearby", nearby),
-    *(Route(method, path, _operation(name)) for method, path, name in _OPERATIONS),
+    *(Route(method, path, _operation(name), operation=name) for method, path, name in _OPERATIONS),
 )

@@ -29,6 +29,7 @@ from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.updates.package import StagedPackage
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.auth.account import Account
 from garage_lite.web.console.auth.audit import AuditLog
@@ -166,6 +167,8 @@ class RequestContext:
     """The values of the `{name}` parameters in the route's path."""
     session: LoginSession | None = None
     """The login session. It can be None only on a public route."""
+    operation: AdminOperation | None = None
+    """The Admin API operation that the request calls, if any."""
     audited: dict[str, Any] = field(default_factory=dict)
     """The names for the request's audit entry. A handler may add some, but never a secret."""
     is_audited: bool = True
@@ -278,6 +281,8 @@ class Route:
     form: bool = False
     """Whether an HTML form sends the request. Other requests need the application/json content type
     or the X-Garage-Lite header."""
+    operation: str | None = None
+    """The Admin API operation that the handler calls with the request's body."""
 
 
 def as_json(value: Any, status: int = 200) -> web.Response:

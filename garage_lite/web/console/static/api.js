@@ -25,10 +25,6 @@ export class ApiError extends Error {
 /** Return the message to show for any thrown value. */
 export const errorText = (error) => (error instanceof ApiError ? error.text : serverText(String(error?.message ?? error)));
 
-/** Operations that require the password in addition to a session. */
-const PASSWORD_PROTECTED = ["AcceptLosses", "ApplyClusterLayout", "ClusterLayoutSkipDeadNodes", "CreateRecoveryKit"];
-export const needsPassword = (operation) => PASSWORD_PROTECTED.includes(operation);
-
 /**
  * Send a request and return the parsed JSON response, or null if it is empty. With a `body`, the
  * default method is POST.

@@ -11,15 +11,13 @@ from types import SimpleNamespace
 import aiohttp
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.services.operations import OPERATIONS
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
-from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog, is_audited
+from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.handlers.audit import details_of, show
 from garage_lite.web.console.state.context import Console
-from garage_lite.web.i18n import texts
 from tests.core.tables_on_disk import TurnedClock
 from tests.web.admin.conftest import Lone, lone
 
@@ -38,7 +36,6 @@ async def test_changes_are_kept_over_a_restart(tmp_path: Path) -> None:
     for method, path in (
         ("GET", "/v2/ListBuckets"),
         ("PUT", "/api/objects/photos/uploads/1/parts/2"),
-        ("POST", "/v2/PreviewClusterLayoutChanges"),
         ("POST", "/api/pairing/look"),
     ):
         audit.record(method, path, "", "192.0.2.1", 200)
@@ -124,9 +121,3 @@ async def test_only_names_are_taken_from_a_request(lone: Lone) -> None:
         assert details_of(lone.context, "RestoreBucket", restore).get("variant") == variant
     roles = {"roles": [{"id": lone.context.facts.node.hex()}, 7]}
     assert details_of(lone.context, "UpdateClusterLayout", roles) == {"node": ["attic"]}
-
-
-def test_every_operation_that_changes_something_has_a_sentence() -> None:
-    changes = [name for name, each in OPERATIONS.items() if is_audited(each.method, f"/v2/{name}")]
-    assert len(changes) > 50
-    assert [name for name in changes if f"logged.{name}" not in texts("en")] == []

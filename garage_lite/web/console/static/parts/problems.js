@@ -1,7 +1,7 @@
 // Current problems: what happened, which data is safe, and what can be done. The node provides each
 // remedy with the API calls that perform it. A role change is only staged here; the user reviews it
 // on the Nodes page before it is applied.
-import { change, needsPassword } from "../api.js";
+import { change, request, useQuery } from "../api.js";
 import { go, to } from "../router.js";
 import { bytes, dateTime, t } from "../texts.js";
 import { html, useState } from "../view.js";
@@ -43,6 +43,7 @@ const LostFiles = ({ names, total }) => html`
     ${total > names.length && html`<li class="soft">${t("loss.more", { n: total - names.length })}</li>`}</ul></details>`;
 
 function RemedyDialog({ problem, action, close, reload }) {
+  const { data: needPassword } = useQuery(() => request("/api/password-operations"), []);
   const submit = async (fields) => {
     const [first] = action.calls;
     const staged = first.operation === "UpdateClusterLayout";
@@ -59,7 +60,7 @@ function RemedyDialog({ problem, action, close, reload }) {
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
       ${problem.detail.keptBytes > 0 && html`<p>${t("loss.kept", { size: bytes(problem.detail.keptBytes) })}</p>`}
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
-      ${action.calls.length === 1 && needsPassword(action.calls[0].operation) && html`<${Password} />`}<//>`;
+      ${action.calls.length === 1 && needPassword?.includes(action.calls[0].operation) && html`<${Password} />`}<//>`;
 }
 
 /** The most recent events of all nodes. */
