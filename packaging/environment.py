@@ -18,11 +18,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 VENV = ROOT / ".venv"
+LOCK = ROOT / "packaging" / "lock"
+"""The version and hashes of every package from PyPI. `lock/renew` writes these files."""
 APPLICATIONS = {
-    ROOT / ".venv-applications": ROOT / "packaging" / "applications.txt",
-    ROOT / ".venv-generators": ROOT / "packaging" / "generators.txt",
+    ROOT / ".venv-applications": LOCK / "applications.txt",
+    ROOT / ".venv-generators": LOCK / "generators.txt",
 }
-"""Virtual environments for the applications that the tests run, and their requirements files."""
+"""Virtual environments for the applications that the tests run, and their lock files."""
 MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
 PYTHON_MIN = (3, 11)
 
@@ -139,34 +141,34 @@ def _installed(package: str) -> bool:
 
 def _fingerprint() -> str:
     """Changes whenever what pip would install might change."""
-    parts = [(ROOT / "pyproject.toml").read_bytes(), sys.version.encode(), str(ROOT).encode()]
+    files = (ROOT / "pyproject.toml", LOCK / "editable.txt", LOCK / "run.txt", LOCK / "test.txt")
+    parts = [*(file.read_bytes() for file in files), sys.version.encode(), str(ROOT).encode()]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
 
-def ensure_venv(extras: Sequence[str] = ()) -> Path:
-    """Install the tree and these extras into `.venv` if needed, and return its interpreter."""
+def ensure_venv(*, for_tests: bool = False) -> Path:
+    """Install the tree and its locked packages into `.venv` if needed. Returns its interpreter."""
     if sys.version_info < PYTHON_MIN:
         raise SystemExit(f"Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer is needed")
     python = VENV / "bin" / "python"
-    stamp = VENV / f"installed-{'-'.join(sorted(extras)) or 'run'}"
+    name = "test" if for_tests else "run"
     fingerprint = _fingerprint()
-    # An environment with extras also has everything that is needed without them.
-    stamps = [stamp] if extras else list(VENV.glob("installed-*"))
+    # The tests' packages include those of a node.
+    stamps = (VENV / f"installed-{name}", VENV / "installed-test")
     if python.exists() and any(s.exists() and s.read_text() == fingerprint for s in stamps):
         return python
     _ensure_pip(VENV)
     say("installing Python packages")
-    tree = f"{ROOT}[{','.join(extras)}]" if extras else str(ROOT)
-    run([python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-e", tree])
-    stamp.write_text(fingerprint)
+    _pip_install(VENV, "--require-hashes", "-r", LOCK / "editable.txt", "-r", LOCK / f"{name}.txt")
+    _pip_install(VENV, "--no-build-isolation", "-e", ROOT)
+    stamps[0].write_text(fingerprint)
     return python
 
 
 def ensure_applications() -> None:
     """Install the applications from PyPI that the tests run.
 
-    They get separate environments, so their dependencies cannot conflict with ours. The
-    requirements files list every dependency, so pip resolves nothing.
+    They get separate environments, so their dependencies cannot conflict with ours.
     """
     for directory, listing in APPLICATIONS.items():
         ensure_listed(directory, listing)
@@ -185,16 +187,21 @@ def ensure_minio_client() -> None:
 
 
 def ensure_listed(directory: Path, listing: Path) -> None:
-    """Make a virtual environment with the packages that a requirements file lists."""
+    """Make a virtual environment with the packages of a lock file."""
     stamp = directory / "installed"
     listed = listing.read_text()
     if stamp.exists() and stamp.read_text() == listed:
         return
     _ensure_pip(directory)
     say(f"installing {listing.stem}")
-    install = ["-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps"]
-    run([directory / "bin" / "python", *install, "-r", listing])
+    _pip_install(directory, "--require-hashes", "-r", listing)
     stamp.write_text(listed)
+
+
+def _pip_install(directory: Path, *arguments: str | Path) -> None:
+    """A lock file lists every dependency, so pip resolves nothing."""
+    install = ["-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps"]
+    run([directory / "bin" / "python", *install, *arguments])
 
 
 def _ensure_pip(directory: Path) -> None:

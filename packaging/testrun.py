@@ -124,7 +124,7 @@ def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
     # whole package again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     with _stage("Python environment"):
-        environment.ensure_venv(["test"])
+        environment.ensure_venv(for_tests=True)
     if not long_parts:
         _check_source()
     with _stage("programs for the tests"):
@@ -199,13 +199,13 @@ def _install(names: Iterable[str]) -> None:
 
 def _ensure_node_modules() -> None:
     directory = ROOT / "tests" / "clients" / "node"
-    fingerprint = hashlib.sha256((directory / "package.json").read_bytes()).hexdigest()
+    files = (directory / "package.json", directory / "package-lock.json")
+    fingerprint = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
     stamp = directory / "node_modules" / ".installed"
     if stamp.exists() and stamp.read_text() == fingerprint:
         return
     environment.say("installing npm packages")
-    quiet = ("--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error")
-    environment.run(["npm", "install", *quiet], cwd=directory)
+    environment.run(["npm", "ci", "--no-audit", "--no-fund", "--loglevel=error"], cwd=directory)
     stamp.write_text(fingerprint)
 
 

@@ -60,7 +60,8 @@ def _root_inputs() -> list[str | Path]:
     """What a build root is made from: the mirror, the locks, the patch and the code that builds."""
     modules = (architectures, bootloader, compiling, roots, wheels)
     code = [Path(__file__), *(Path(inspect.getfile(module)) for module in modules)]
-    return [roots.mirror(), *sorted(wheels.LOCK.glob("*.txt")), bootloader.PATCH, *code]
+    locks = (environment.LOCK / "run.txt", environment.LOCK / "tools.txt")
+    return [roots.mirror(), *locks, bootloader.PATCH, *code]
 
 
 def _prepare_root(root: Path, arch: Architecture, work: Path) -> None:

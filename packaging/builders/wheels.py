@@ -1,12 +1,7 @@
 """Installs the Python packages of a release from the lock files, with hash checking.
 
 `lock/run.txt` lists the run-time dependencies and `lock/tools.txt` the build tools. PyPI has no
-ARMv7 wheel of some packages, so `armv7/` compiles those.
-
-To update a lock, use uv from PyPI (for `tools.txt`, with `tools.in` instead of pyproject.toml):
-
-    uv pip compile --no-header --no-annotate --generate-hashes --python-version 3.11 \\
-        --python-platform linux --upgrade pyproject.toml -o packaging/lock/run.txt
+ARMv7 wheel of some packages, so `armv7/` compiles those. `lock/renew` updates the locks.
 """
 
 from __future__ import annotations
@@ -20,8 +15,8 @@ from typing import Final
 
 import environment
 from builders.architectures import Architecture
+from environment import LOCK
 
-LOCK: Final = environment.ROOT / "packaging" / "lock"
 TOOLS: Final = environment.ROOT / "build" / "tools"
 """A virtual environment on the build machine with the packages of `lock/tools.txt`."""
 

@@ -47,7 +47,12 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="garage-lite-next-", dir="/var/tmp") as name:
         update = build_next(program, key, Path(name) / "clone")
         environment.run(
-            [environment.ensure_venv(["test"]), "-m", "pytest", "tests/updates/test_rolling.py"],
+            [
+                environment.ensure_venv(for_tests=True),
+                "-m",
+                "pytest",
+                "tests/updates/test_rolling.py",
+            ],
             settings={**os.environ, "TESTED_UPDATE": f"{program}:{update}"},
         )
 
