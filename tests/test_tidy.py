@@ -34,6 +34,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "core.metrics",
         "core.ports",
         "core.quorum",
+        "core.schedule",
     ),
     ("core.crdt", "core.paxos"),
     ("core.model", "core.layout", "core.lsm", "core.health", "core.wire", "core.tracing"),

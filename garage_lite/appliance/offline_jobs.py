@@ -1,7 +1,7 @@
 """Runs the jobs that need a stopped node: the repair of its files, and their move to another disk.
 
 A process starts its node only once. If the node is running, the request is therefore saved in
-REQUEST_NAME, and the next process runs the job before it starts the node. The file is marked when
+a job file, and the next process runs the job before it starts the node. The file is marked when
 the job begins, so a job that crashes is reported and not repeated.
 """
 
@@ -9,36 +9,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.config import Config, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME
-from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
+from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.findings import Severity
-from garage_lite.core.limits import KIB
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host
-from garage_lite.web.console.state.machine import JobState, OfflineJob
+from garage_lite.web.console.state.machine import OfflineJob
 
 if TYPE_CHECKING:
     from garage_lite.appliance.disk_move import DiskMove
 
 log = logging.getLogger(__name__)
 
-REQUEST_NAME: Final = "offline-job.json"
+REQUEST_NAME: Final = "offline-job"
 _DETAILS_MAX: Final = 100
-
-
-class _Canceled(Exception):
-    """Ends a job's thread."""
+_STOP_SECONDS: Final = 1.0
 
 
 class JobRunner:
@@ -48,11 +45,10 @@ class JobRunner:
         self, host: Host, settings: SettingsFile, start_node: Callable[[], Awaitable[bool]]
     ) -> None:
         self._host, self._settings, self._start_node = host, settings, start_node
-        self._directory = settings.path.rpartition("/")[0]
-        self._request = f"{self._directory}/{REQUEST_NAME}"
-        self._saving = asyncio.Lock()
-        self._task: asyncio.Task[None] | None = None
-        self._is_canceled = False
+        self._files = JobFiles(host.files, settings.path.rpartition("/")[0])
+        self._runner = WorkerRunner(host.clock, clock_is_sane=bool)  # Nothing is scheduled.
+        self._moved: DiskMove | None = None
+        self.running: Job | None = None
         self.job: OfflineJob | None = None
         self.uses_files = False
         """Whether a job works on the node's files, so that the node must not start."""
@@ -62,62 +58,58 @@ class JobRunner:
             await asyncio.to_thread(self._plan_move, job.target)
         if self.job is not None and self.job.state is JobState.RUNNING:
             raise Conflict("Another repair or move is running.")
-        async with self._saving:
-            await asyncio.to_thread(self._save, job)
-            self.job = job
+        await self._save(job, "requested")
+        self.job = job
         return self._settings.restart()
 
     def start(self, job: OfflineJob) -> None:
         if self.job is None or self.job.state is not JobState.RUNNING:
             job.state, self.job = JobState.RUNNING, job
-            self.uses_files, self._is_canceled = True, False
-            self._task = asyncio.create_task(self._run(job))
+            self.uses_files, self._moved = True, None
+            work, finish = partial(self._work, job), partial(self._finish, job)
+            self.running = Job(job.kind, work, finish, expected=(OSError,), is_cooperative=True)
+            self._runner.start_job(self.running)
 
     async def start_requested(self) -> None:
         """Start the job that the previous process saved, or report that it was interrupted."""
         try:
-            text = await asyncio.to_thread(read_whole, self._host.files, self._request, 64 * KIB)
-            if text is None:
+            if (saved := await self._files.read(REQUEST_NAME)) is None:
                 return
-            saved = json.loads(text)
             job = OfflineJob(saved["kind"], saved["target"])
-            if saved["state"] == JobState.REQUESTED.value:
+            if saved["state"] == "requested":
                 self.start(job)
             else:
-                job.state, job.results, self.job = JobState.ENDED, ["interrupted"], job
-                await asyncio.to_thread(self._forget)
+                job.state, job.results, self.job = JobState.FAILED, ["interrupted"], job
+                await self._files.remove(REQUEST_NAME)
         except (OSError, ValueError, KeyError, TypeError) as error:
-            log.error("%s can't be used: %s", self._request, error)
+            log.error("%s.json can't be used: %s", REQUEST_NAME, error)
 
     def cancel(self) -> None:
-        self._is_canceled = True
+        if self.running is not None:
+            self.running.cancel()
 
     async def stop(self) -> None:
-        self.cancel()
-        await cancel_and_wait(self._task)
+        await self._runner.stop(_STOP_SECONDS)
 
-    async def _run(self, job: OfflineJob) -> None:
-        move = None
-        try:
-            await asyncio.to_thread(self._save, job)
-            if job.kind == "move":
-                move = await asyncio.to_thread(self._move, job)
-            else:
-                await asyncio.to_thread(self._repair, job)
-        except _Canceled:
+    async def _work(self, job: OfflineJob) -> None:
+        assert self.running is not None
+        await self._save(job, "running")
+        run = self._move if job.kind == "move" else self._repair
+        await asyncio.to_thread(run, job, self.running.check_canceled)
+
+    async def _finish(self, job: OfflineJob, state: JobState, error: str | None) -> None:
+        if state is JobState.CANCELED:
             job.results.append("canceled")
-        except Exception as error:
-            is_expected = isinstance(error, GarageLiteError | OSError)
-            log.error("The %s failed: %s", job.kind, error, exc_info=not is_expected)
-            job.failure = str(error) if is_expected else f"An internal error occurred: {error!r}"
-        self.uses_files = False
+        if error is not None:
+            log.error("The %s failed: %s", job.kind, error)
+        job.failure, self.uses_files = error or "", False
         try:
             is_running = await self._start_node()
-            if move is not None:
-                job.results.append(await self._clean_up(move) if is_running else "old_kept")
-            await asyncio.to_thread(self._forget)
+            if self._moved is not None:
+                job.results.append(await self._clean_up(self._moved) if is_running else "old_kept")
+            await self._files.remove(REQUEST_NAME)
         finally:
-            job.state = JobState.ENDED
+            job.state = state
 
     async def _clean_up(self, move: DiskMove) -> str:
         try:
@@ -127,17 +119,9 @@ class JobRunner:
             return "old_left"
         return "old_deleted"
 
-    def _save(self, job: OfflineJob) -> None:
-        saved = {"kind": job.kind, "target": job.target, "state": job.state.value}
-        replace_whole(self._host.files, self._directory, REQUEST_NAME, json.dumps(saved).encode())
-
-    def _forget(self) -> None:
-        try:
-            if self._host.files.exists(self._request):
-                self._host.files.remove(self._request)
-                self._host.files.sync_directory(self._directory)
-        except OSError as error:
-            log.warning("%s can't be deleted: %s", self._request, error)
+    async def _save(self, job: OfflineJob, state: str) -> None:
+        saved = {"kind": job.kind, "target": job.target, "state": state}
+        await self._files.save(REQUEST_NAME, saved)
 
     def _config(self) -> Config:
         """Load the configuration. Raises DataDirError if a disk is missing, because a repair would
@@ -149,11 +133,7 @@ class JobRunner:
                 raise DataDirError(f"{path} is gone. Was its disk unplugged?")
         return config
 
-    def _check_canceled(self) -> None:
-        if self._is_canceled:
-            raise _Canceled
-
-    def _repair(self, job: OfflineJob) -> None:
+    def _repair(self, job: OfflineJob, check_canceled: Callable[[], None]) -> None:
         from garage_lite.server import doctor  # imported on first use, to save memory
 
         config, host = self._config(), self._host
@@ -163,7 +143,7 @@ class JobRunner:
             host.entropy,
             config.metadata_dir,
             config.data_dir,
-            progress=lambda _: self._check_canceled(),
+            progress=lambda _: check_canceled(),
             key_paths=config.cluster_key_paths,
         )
         with locked(config.metadata_dir):
@@ -189,9 +169,9 @@ class JobRunner:
 
         return DiskMove(self._host, self._settings.read(), target)
 
-    def _move(self, job: OfflineJob) -> DiskMove:
+    def _move(self, job: OfflineJob, check_canceled: Callable[[], None]) -> None:
         def report(percent: int) -> None:
-            self._check_canceled()
+            check_canceled()
             job.percent = percent
 
         with locked(self._config().metadata_dir):
@@ -206,4 +186,4 @@ class JobRunner:
                         move.discard()
                 raise
         job.results.append("moved")
-        return move
+        self._moved = move

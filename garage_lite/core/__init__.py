@@ -10,6 +10,7 @@ nothing of HTTP, S3's wire format or the command line.
     hlc         hybrid logical clock
     quorum      quorum sizes
     backoff     the pause between retries
+    schedule    when a job that repeats is due
     paxos       CASPaxos acceptor and proposer logic
     lease       read leases
     metrics     counters and histograms

@@ -4,7 +4,7 @@ main              startup, signal handling and graceful shutdown
 listeners         opens and drains the admin, console, S3, website and K2V listeners
 https             opens ports 443 and 80 for a node that has a domain
 admin_context     builds the context of the admin operations
-mirrors           connects the mirrors to the node
+transfers         connects imports and mirrors to the node
 mirror_doubt      tells the mirrors whether the cluster may have lost objects
 default_bucket    creates the default access key and bucket
 first_start       gives a node in a volume its role and the key of MINIO_ROOT_USER

@@ -5,23 +5,23 @@ from __future__ import annotations
 import platform
 import socket
 from collections.abc import Callable
+from functools import partial
 
 from garage_lite import FEATURES, __version__
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.core.net.lan.port_mapping import PortMapper, Router
 from garage_lite.core.net.mesh.mesh import Mesh
-from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.services.operations import OPERATIONS
-from garage_lite.services.transfer.importing.context import ImportContext
-from garage_lite.services.transfer.importing.loader import ImportLoader
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.http.server import split_address
@@ -54,18 +54,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         metadata_space=metadata_space,
         metadata_volume=lambda: files.volume(config.metadata_dir),
         workers=node.workers,
-        bucket_jobs=BucketJobs(
-            JobServices(
-                node.catalog,
-                node.listing,
-                node.objects,
-                node.copies,
-                node.uploads,
-                node.platform.clock,
-                node.platform.entropy,
-            ),
-            node.workers.runner,
-        ),
+        bucket_jobs=Lazy(partial(_load_bucket_jobs, node)),
         cluster=node.cluster,
         access=_access(node),
         operations=OPERATIONS,
@@ -76,18 +65,11 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
     )
 
 
-def import_loader(node: Node) -> ImportLoader:
-    return ImportLoader(
-        ImportContext(
-            node.storage,
-            node.objects,
-            node.uploads,
-            BucketAccess(node.buckets, node.catalog, node.features.require_storable),
-            node.keys,
-            node.platform.files,
-            f"{node.config.metadata_dir}/imports",
-        )
-    )
+async def _load_bucket_jobs(node: Node) -> BucketJobs:
+    store, platform = (node.listing, node.objects, node.copies, node.uploads), node.platform
+    services = JobServices(node.catalog, *store, platform.clock, platform.entropy)
+    files = JobFiles(platform.files, f"{node.config.metadata_dir}/bucket-jobs")
+    return await BucketJobs(services, node.workers.runner, files).load()
 
 
 def _node_facts(node: Node, mesh: Mesh) -> NodeFacts:

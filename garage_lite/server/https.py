@@ -57,9 +57,8 @@ async def start_https(
 ) -> HttpsService:
     platform, ports = node.platform, PublicPorts(node, consoles, services)
     directory = f"{consoles.console.account.directory}/{HTTPS_DIRECTORY}"
-    service = HttpsService(
-        directory, platform.files, platform.clock, node.catalog, ports, environment()
-    )
+    runner, files, clock = node.workers.runner, platform.files, platform.clock
+    service = HttpsService(runner, directory, files, clock, node.catalog, ports, environment())
     await service.start()
     return service
 

@@ -23,20 +23,19 @@ from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.loop_lag import LoopLag
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
-from garage_lite.server.admin_context import admin_context, import_loader
-from garage_lite.server.mirrors import mirror_loader
+from garage_lite.server.admin_context import admin_context
 from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup import remote
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.services.backup.service import BackupService
-from garage_lite.services.certificates.feature import HttpsFeature
 from garage_lite.services.certificates.operations import HTTPS
 from garage_lite.services.export.operations import export_operations
 from garage_lite.services.notifications.sender import deliver_events
-from garage_lite.services.transfer.importing.operations import IMPORTS
 from garage_lite.services.transfer.mirror.operations import MIRRORS
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
@@ -87,18 +86,16 @@ async def open_listeners(
     backups = BackupService(Host(), node, admin.facts.hostname, console.account.directory)
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
-    https = HttpsFeature(partial(_start_https, node, admin, console_listeners, opened))
-    imports, mirrors = import_loader(node), mirror_loader(node, mesh, admin)
+    https = Lazy(partial(_start_https, node, admin, console_listeners, opened))
+    imports, mirrors = add_imports(node, admin), lazy_mirrors(node, mesh, admin)
     admin = replace(admin, https=https, backups=backups, mirrors=mirrors)
     admin.services.add(BACKUPS, backups)
     admin.services.add(HTTPS, https)
-    admin.services.add(IMPORTS, imports)
     admin.services.add(MIRRORS, mirrors)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = remote.SourceServer(backups, node.platform.entropy)
         stop.push_async_callback(source.stop)
-        await stop.enter_async_context(in_background(backups.run_schedule()))
         await stop.enter_async_context(in_background(deliver_events(admin)))
         operations = operations_handler(
             bound_operations(admin) | export_operations(admin) | {remote.OPERATION: source.handle}
@@ -119,6 +116,8 @@ async def open_listeners(
         history = TrafficHistory(node.platform.clock, measured.listeners.values)
         node.workers.runner.add(history, at_once=True)
         node.workers.check_presence()
+        # Jobs start after the last worker was added, so that they don't change the workers' ids.
+        await stop.enter_async_context(in_background(backups.run_schedule()))
         slow_hash = admin.access.tokens.hasher
         console_backend = AttachedNode(api, context, _s3_context(node, admin), slow_hash, history)
         stop.enter_context(console.running(console_backend))
@@ -127,12 +126,12 @@ async def open_listeners(
                 console_listeners.listen(address, certificates.get(name))
             )
         await _wait_for_quorum(admin, mesh)
-        await stop.enter_async_context(mirrors)
+        await stop.enter_async_context(mirrors.running(lambda service: service.stop()))
         await _open_client_listeners(stop, node, admin, certificates, measured, spans, https)
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:
-            await https.load()
-        await stop.enter_async_context(imports.running())
+            await https.get()
+        await stop.enter_async_context(imports)
         if admin.port_mapper is not None:
             admin.port_mapper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_mapper.stop)
@@ -149,13 +148,15 @@ async def _open_client_listeners(
     certificates: Mapping[str, Certificate],
     measured: MetricSources,
     spans: SpanExporter | None,
-    https: HttpsFeature,
+    https: Lazy[HttpsService],
 ) -> None:
     """Open the configured S3, website and K2V listeners, and register their shutdown and that of
     `https` in `stop`."""
     config = node.config
-    listeners: list[HttpListener | HttpsFeature] = [https]
-    stop.push_async_callback(drain_concurrently, listeners, node.workers)
+    listeners: list[HttpListener | HttpsService] = []
+    stop.push_async_callback(
+        lambda: drain_concurrently([*listeners, *filter(None, [https.loaded])], node.workers)
+    )
 
     async def serve(
         service: Service, section: str, name: str, address: object, unix_mode: int | None = None
@@ -207,7 +208,7 @@ async def _start_https(
 
 
 async def drain_concurrently(
-    listeners: Iterable[HttpListener | HttpsFeature], workers: Workers
+    listeners: Iterable[HttpListener | HttpsService], workers: Workers
 ) -> None:
     """Drain all listeners and stop the workers concurrently, within one DRAIN_SECONDS period.
 

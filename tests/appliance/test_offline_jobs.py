@@ -9,7 +9,7 @@ import random
 import pytest
 
 from garage_lite.appliance.main import ApplianceOptions, garage_toml
-from garage_lite.appliance.offline_jobs import REQUEST_NAME, JobRunner
+from garage_lite.appliance.offline_jobs import JobRunner
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags, write_secret
@@ -18,6 +18,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import OfflineJob, SetupPlan
 
+REQUEST_FILE = "offline-job.json"
 PACK = random.Random(0).randbytes(5000) + bytes(3 << 20) + b"end" + bytes(8192)
 
 
@@ -52,8 +53,8 @@ class Box:
         await runner.start_requested()
         if cancel:
             runner.cancel()
-        await runner._task
-        assert not (self.config.parent / REQUEST_NAME).exists()
+        await runner.running.wait()
+        assert not (self.config.parent / REQUEST_FILE).exists()
         return runner.job
 
     def loaded(self):
@@ -134,16 +135,16 @@ async def test_unsuitable_destinations_are_refused_at_once(box, tmp_path) -> Non
     box.config.write_text(f"admin_token_file = '{box.old}/meta/token'\n{box.config.read_text()}")
     with pytest.raises(GarageLiteError, match="can't edit"):
         await box.runner().request(OfflineJob("move", str(box.new)))
-    assert not (tmp_path / REQUEST_NAME).exists()
+    assert not (tmp_path / REQUEST_FILE).exists()
 
 
 async def test_an_interrupted_job_is_reported_and_not_repeated(box, tmp_path) -> None:
     saved = {"kind": "move", "target": str(box.new), "state": "running"}
-    (tmp_path / REQUEST_NAME).write_text(json.dumps(saved))
+    (tmp_path / REQUEST_FILE).write_text(json.dumps(saved))
     runner = box.runner()
     await runner.start_requested()
     assert runner.job.results == ["interrupted"] and not runner.uses_files
-    assert not (tmp_path / REQUEST_NAME).exists()
+    assert not (tmp_path / REQUEST_FILE).exists()
     box.check_unchanged()
 
 
@@ -151,5 +152,5 @@ async def test_no_repair_runs_while_a_disk_is_missing(box) -> None:
     (box.old / "data" / MARKER_NAME).unlink()
     runner = box.runner()
     runner.start(job := OfflineJob("repair"))
-    await runner._task
+    await runner.running.wait()
     assert "unplugged" in job.failure and not list((box.old / "meta/metalog").iterdir())

@@ -139,5 +139,5 @@ def test_a_node_without_mirrors_does_not_load_them():
     code = "import sys, garage_lite.server.main; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     ours = [name.rpartition(".")[2] for name in loaded if ".transfer.mirror." in name]
-    assert ours == ["loader"]
+    assert ours == ["operations"]
     assert "garage_lite.services.transfer.client" not in loaded

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.schedule import Schedule
 
 TAG: Final = 1
 STATE_NAME: Final = "backups"
@@ -17,7 +18,7 @@ GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
 
 
-class Schedule(NamedTuple):
+class BackupSchedule(NamedTuple):
     folder: str
     interval_s: int
     since_ms: int
@@ -64,7 +65,7 @@ class Progress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BackupRecord:
-    schedule: Schedule | None = None
+    schedule: BackupSchedule | None = None
     last_good: GoodBackup | None = None
     failure: FailedRun | None = None
     """The failure of the last run into the scheduled folder, if it failed."""
@@ -73,10 +74,10 @@ class BackupRecord:
         """Return whether to start a run. Recorded times in the future do not delay it."""
         if self.schedule is None:
             return False
-        interval_s, last_ms = self.schedule.interval_s, self.schedule.good_ms
-        if self.failure is not None:
-            interval_s, last_ms = min(interval_s, RETRY_SECONDS), self.failure.at_ms
-        return last_ms is None or not 0 <= now_ms - last_ms < 1000 * interval_s
+        failures = int(self.failure is not None)
+        last_ms = self.failure.at_ms if self.failure else self.schedule.good_ms
+        rule = Schedule(self.schedule.interval_s, retry_first_s=RETRY_SECONDS)
+        return last_ms is None or rule.due_ms(now_ms, last_ms, last_ms, failures) == now_ms
 
     def is_overdue(self, now_ms: int) -> bool:
         if self.schedule is None:
@@ -100,7 +101,7 @@ class BackupRecord:
         if self.schedule and self.schedule.folder == folder and run_found is not None:
             schedule = self.schedule._replace(interval_s=interval_s, run=run)
         else:
-            schedule = Schedule(folder, interval_s, now_ms, run=run)
+            schedule = BackupSchedule(folder, interval_s, now_ms, run=run)
         return replace(self, schedule=schedule, failure=None)
 
     def begun(self, folder: str, now_ms: int) -> BackupRecord:
@@ -129,7 +130,7 @@ class BackupRecord:
             return cls()
         schedule, good, failure = decode(data, TAG)
         return cls(
-            Schedule(*schedule) if schedule else None,
+            BackupSchedule(*schedule) if schedule else None,
             GoodBackup(*good) if good else None,
             FailedRun(*failure) if failure else None,
         )

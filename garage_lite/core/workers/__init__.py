@@ -6,14 +6,14 @@
     lifecycle_scan   expiration of one bucket's versions and uploads
     notifications    delivery of queued event notifications
     snapshots        periodic metadata snapshots
-    bucket_jobs      the state and limits that a restore and a purge share
+    bucket_jobs      the reports and limits that a restore and a purge share
     bucket_purge     removes what an access key wrote after a given time
     bucket_restore   restores a bucket to an earlier time
     format_upgrade   moves the store to the current data format once an update is final
     losses           notices losses, and does what follows from them
     high_water       records how far the metadata has come, to detect older metadata
     loop_lag         event loop lag measurement
-    runtime/         the framework that runs workers and repairs
+    runtime/         the framework that runs workers, long jobs and repairs
     block/           workers that maintain blocks
     table/           workers that maintain metadata tables
 """

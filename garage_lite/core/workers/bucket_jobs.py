@@ -1,19 +1,21 @@
-"""What the jobs that an owner runs over one bucket's versions share: state, paging and limits.
+"""What the jobs that an owner runs over one bucket's versions share: reports, retries and limits.
 
-Jobs are kept in memory only. Each leaves alone what is already done, so an interrupted job is
-finished by starting it again.
+Reports survive a restart, except those of previews. A job is not resumed. Each leaves alone what is
+already done, so an interrupted job is finished by starting it again.
 """
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Hashable
-from dataclasses import dataclass, field
-from enum import Enum
-from typing import Final, NamedTuple, TypeVar
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
 
-from garage_lite.core.errors import GarageLiteError, OperationAborted, TooBusy, Unavailable
+from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -21,13 +23,15 @@ from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.workers.runtime.runner import (
-    DONE,
-    StepResult,
-    WorkerProgress,
-    WorkerRunner,
-    WorkerState,
-)
+from garage_lite.core.store.restore_plan import RestoreWarning
+from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 RUNNING_MAX: Final = 4
 """Maximum jobs, previews included, that run on one node at a time."""
@@ -37,15 +41,11 @@ EXAMPLES_MAX: Final = 10
 """Maximum keys that a report names for each action."""
 FAILURES_MAX: Final = 100
 """Maximum failed keys that a report names. All are counted."""
-_RETRY: Final = StepResult(WorkerState.THROTTLED, 2_000_000)
-
-
-class JobState(Enum):
-    RUNNING = "running"
-    FINISHED = "finished"
-    CANCELED = "canceled"
-    FAILED = "failed"
-    """The job stopped before it had seen every key."""
+RETRY_SECONDS: Final = 2.0
+_INTERRUPTED: Final = (
+    "The job was interrupted when the node stopped, and its last changes may not be counted. Run it"
+    " again to finish it."
+)
 
 
 class JobServices(NamedTuple):
@@ -64,125 +64,185 @@ class KeyTally:
 
     count: int = 0
     size: int = 0
-    examples: list[bytes] = field(default_factory=list)
+    examples: list[str] = field(default_factory=list)
 
     def add(self, key: bytes, size: int) -> None:
         self.count += 1
         self.size += size
-        if len(self.examples) < EXAMPLES_MAX and key not in self.examples:
-            self.examples.append(key)
+        if len(self.examples) < EXAMPLES_MAX and (text := _text(key)) not in self.examples:
+            self.examples.append(text)
+
+
+@dataclass(slots=True)
+class BucketReport:
+    kind: str
+    id: str
+    bucket_id: str
+    request: dict[str, Any]
+    is_preview: bool
+    started_ms: int
+    state: JobState = JobState.RUNNING
+    error: str | None = None
+    examined: int = 0
+    unchanged: int = 0
+    failed: int = 0
+    failures: list[tuple[str, str]] = field(default_factory=list)
+    warnings: list[RestoreWarning] = field(default_factory=list)
+    tallies: dict[str, KeyTally] = field(default_factory=dict)
+    """By action."""
+    writers: dict[str, KeyTally] = field(default_factory=dict)
+    """All writes in a purge's period by access key, or "", including those that it leaves alone."""
+
+    def add_failure(self, key: bytes, reason: str) -> None:
+        self.failed += 1
+        if len(self.failures) < FAILURES_MAX:
+            self.failures.append((_text(key), reason))
+
+    @classmethod
+    def unpack(cls, data: Any) -> BucketReport:
+        """Raises TypeError, ValueError or AttributeError if `data` is not from `asdict`."""
+        self = cls(**data)
+        self.state = JobState(self.state)
+        if self.state is JobState.RUNNING:
+            self.state, self.error = JobState.FAILED, _INTERRUPTED
+        self.warnings = [RestoreWarning(*each) for each in self.warnings]
+        self.tallies, self.writers = (
+            {name: KeyTally(**each) for name, each in data[part].items()}
+            for part in ("tallies", "writers")
+        )
+        return self
+
+
+def _text(key: bytes) -> str:
+    return key.decode(errors="replace")
 
 
 class BucketJob(ABC):
-    """A job or its preview. It is a worker that handles one page of versions in each step."""
+    """A job or its preview."""
 
-    name: str
+    kind: str
+    unit: str
+    """What `report.examined` counts."""
     log: logging.Logger
     busy_message: str
     """Why another job can't change the bucket while this one does."""
+    job: Job
+    """Set when the job starts."""
 
     def __init__(
-        self, services: JobServices, bucket: BucketId, request: Hashable, preview: bool
+        self, services: JobServices, bucket: BucketId, request: dict[str, Any], preview: bool
     ) -> None:
-        self.id = services.entropy.token(8).hex()
-        self.bucket = bucket
-        self.is_preview = preview
-        self.identity = bucket, request, preview
-        """Equal for jobs that do the same."""
-        self.started_ms = services.clock.now_ms()
-        self.state = JobState.RUNNING
-        self.error: str | None = None
-        self.examined = 0
-        self.failed = 0
-        self.failures: list[tuple[bytes, str]] = []
-        self._services = services
-        self._attempts = 0
-        self._is_canceled = False
+        job_id, now_ms = services.entropy.token(8).hex(), services.clock.now_ms()
+        self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
+        self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
+        self.bucket, self.is_preview, self._services = bucket, preview, services
 
     @abstractmethod
-    async def _step(self) -> StepResult: ...
+    async def run(self) -> None:
+        """Raises GarageLiteError if the job stops before it has seen every key."""
 
     @abstractmethod
-    def _summary(self) -> str:
+    def summary(self) -> str:
         """Return what the job has changed, for the log."""
 
-    @abstractmethod
-    def progress(self) -> WorkerProgress: ...
+    def _tally(self, action: str) -> KeyTally:
+        return self.report.tallies.setdefault(action, KeyTally())
 
-    @property
-    def is_running(self) -> bool:
-        return self.state is JobState.RUNNING
-
-    def cancel(self) -> None:
-        """Stop after the keys that are being written."""
-        self._is_canceled = True
-
-    async def wait(self) -> None:  # noqa: B027
-        """A job is never idle."""
-
-    async def work(self) -> StepResult:
-        try:
-            return await self._step()
-        except GarageLiteError as error:
-            return self._end(JobState.FAILED, error.message)
-        except Exception:
-            # The runner would repeat the step, which could skip the rest of the page.
-            self.log.exception("%s failed", self.name)
-            return self._end(
-                JobState.FAILED, "An internal error occurred. See the node's log for details."
-            )
-
-    def _retry(self, error: Unavailable, attempts_max: int) -> StepResult:
-        """Ask for the step to be repeated, or raise `error` if it has failed too often in a row."""
-        self._attempts += 1
-        if self._attempts >= attempts_max:
-            raise error
-        return _RETRY
-
-    def _add_failure(self, key: bytes, reason: str) -> None:
-        self.failed += 1
-        if len(self.failures) < FAILURES_MAX:
-            self.failures.append((key, reason))
-
-    def _end(self, state: JobState, error: str | None = None) -> StepResult:
-        self.state, self.error = state, error
-        if not self.is_preview:
-            outcome = error or state.value
-            self.log.info("%s: %s, %d failed: %s", self.name, self._summary(), self.failed, outcome)
-        return DONE
-
-
-J = TypeVar("J", bound=BucketJob)
+    async def _step(self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
+        """Take a step, unless the job is canceled. Repeat it while it raises Unavailable."""
+        await asyncio.sleep(0)  # The reads of a single node may never wait.
+        while True:
+            self.job.check_canceled()
+            try:
+                return await step()
+            except Unavailable:
+                if not (attempts := attempts - 1):
+                    raise
+            await asyncio.sleep(RETRY_SECONDS)
 
 
 class BucketJobs:
     """The running and recent jobs of one node."""
 
-    def __init__(self, services: JobServices, runner: WorkerRunner) -> None:
-        self.services = services
-        self._runner = runner
-        self._jobs: list[BucketJob] = []
+    def __init__(self, services: JobServices, runner: WorkerRunner, files: JobFiles) -> None:
+        self.services, self._runner, self._files = services, runner, files
+        self._reports: list[BucketReport] = []
+        self._running: dict[str, BucketJob] = {}
+        self._displaced: list[str] = []
+        """The reports whose files the next job removes."""
 
-    def of(self, bucket: BucketId, kind: type[J]) -> list[J]:
-        """Return a bucket's jobs of one kind, newest first."""
-        return [j for j in reversed(self._jobs) if j.bucket == bucket and isinstance(j, kind)]
+    async def load(self) -> BucketJobs:
+        """Read the saved reports. Jobs must run even if that fails."""
+        try:
+            for name, document in (await self._files.load()).items():
+                try:
+                    self._reports.append(BucketReport.unpack(document))
+                except (TypeError, ValueError, LookupError, AttributeError):
+                    log.error("The report %s is damaged and is ignored", name)
+                    self._displaced.append(name)
+        except OSError as error:
+            log.error("The reports of restores and purges can't be read: %s", error)
+        self._reports.sort(key=lambda report: report.started_ms)
+        return self
 
-    def start(self, new: J) -> J:
+    def of(self, bucket: BucketId, kind: str) -> list[BucketReport]:
+        """Return the reports of a bucket's jobs of one kind, newest first."""
+        return [r for r in reversed(self._reports) if (r.bucket_id, r.kind) == (bucket.hex(), kind)]
+
+    def cancel(self, report: BucketReport) -> None:
+        """Stop after the keys that are being written."""
+        if report.id in self._running:
+            self._running[report.id].job.cancel()
+
+    def start(self, new: BucketJob) -> BucketReport:
         """Start a job, or return the running one that does the same.
 
         Raises OperationAborted or TooBusy.
         """
-        running = [job for job in self._jobs if job.is_running]
-        for job in running:
-            if isinstance(job, type(new)) and job.identity == new.identity:
-                return job
-            if job.bucket == new.bucket and not (new.is_preview or job.is_preview):
-                raise OperationAborted(job.busy_message)
-        if len(running) >= RUNNING_MAX:
+        report = new.report
+        for other in (each for each in self._running.values() if each.bucket == new.bucket):
+            if (other.report.request, other.is_preview) == (report.request, new.is_preview):
+                return other.report
+            if not (new.is_preview or other.is_preview):
+                raise OperationAborted(other.busy_message)
+        if len(self._running) >= RUNNING_MAX:
             raise TooBusy(f"{RUNNING_MAX} restores or previews are running on this node already.")
-        if len(self._jobs) >= JOBS_MAX:
-            ended = (job for job in self._jobs if not job.is_running)
-            self._jobs.remove(min(ended, key=lambda job: not job.is_preview))
-        self._jobs.append(new)
-        self._runner.add(new, at_once=True)
-        return new
+        while len(self._reports) >= JOBS_MAX:
+            ended = (each for each in self._reports if each.id not in self._running)
+            self._reports.remove(oldest := min(ended, key=lambda each: not each.is_preview))
+            self._displaced += [] if oldest.is_preview else [oldest.id]
+        new.job = Job(
+            new.name,
+            partial(self._run, new),
+            partial(self._finish, new),
+            progress=lambda: f"{format_count(report.examined, new.unit)} examined",
+            save=None if new.is_preview else lambda: self._files.save(report.id, asdict(report)),
+            is_cooperative=True,
+            stays_listed=True,
+        )
+        self._reports.append(report)
+        self._running[report.id] = new
+        self._runner.start_job(new.job)
+        return report
+
+    async def _run(self, running: BucketJob) -> None:
+        with contextlib.suppress(OSError):  # A later start finds the file, and displaces it again.
+            while self._displaced:
+                await self._files.remove(self._displaced.pop())
+        await running.job.checkpoint()
+        await running.run()
+
+    async def _finish(self, ended: BucketJob, state: JobState, error: str | None) -> None:
+        report = ended.report
+        try:
+            if not report.is_preview:
+                summary, outcome = ended.summary(), error or state
+                ended.log.info("%s: %s, %d failed: %s", ended.name, summary, report.failed, outcome)
+                await self._files.save(report.id, asdict(report) | {"state": state, "error": error})
+        except OSError:
+            # The earlier checkpoint would be taken for an interrupted job.
+            await self._files.remove(report.id)
+            raise
+        finally:
+            report.state, report.error = state, error
+            del self._running[report.id]

@@ -13,7 +13,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import CallerError, NoSuchUpload, NotFound, ObjectLocked, Unavailable
+from garage_lite.core.errors import (
+    CallerError,
+    InvalidArgument,
+    NoSuchUpload,
+    NotFound,
+    ObjectLocked,
+)
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
@@ -31,9 +37,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
-from garage_lite.core.text.plurals import format_count
-from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, JobState, KeyTally
-from garage_lite.core.workers.runtime.runner import BUSY, StepResult, WorkerProgress
+from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, KeyTally
 
 PAGE_VERSIONS: Final = 256
 """With Object Lock, each removal is a compare-and-set of its own."""
@@ -55,6 +59,7 @@ _UNKNOWN_KEY: Final = (
 class PurgeJob(BucketJob):
     """One purge or preview. `examined` counts versions and delete markers."""
 
+    kind, unit = "purge", "version"
     log = logging.getLogger(__name__)
     busy_message = "A purge of this bucket is running."
 
@@ -62,44 +67,41 @@ class PurgeJob(BucketJob):
         self, services: JobServices, bucket: Bucket, scope: PurgeScope, *, preview: bool
     ) -> None:
         """Raises NotAllowedHere or InvalidArgument."""
-        super().__init__(services, bucket.id, scope, preview)
+        super().__init__(services, bucket.id, scope._asdict(), preview)
         check_purge_versioning(bucket)
-        check_scope(scope, self.started_ms)
-        self.name = f"Bucket purge preview {self.id}" if preview else f"Bucket purge {self.id}"
+        check_scope(scope, now_ms := self.report.started_ms)
         self.scope = scope
-        self.warnings = warnings_for(bucket, RestorePoint(b"", scope.after_ms), self.started_ms)
-        self.versions, self.markers, self.uploads = KeyTally(), KeyTally(), KeyTally()
-        self.writers: dict[str | None, KeyTally] = {}
-        """All writes of the period by access key, including those that the job leaves alone."""
+        self.warnings = warnings_for(bucket, RestorePoint(b"", scope.after_ms), now_ms)
+        self.report.warnings = self.warnings
+        self.versions, self.markers = self._tally("versions"), self._tally("deleteMarkers")
+        self.uploads = self._tally("uploads")
         self._is_key_known = scope.writer is None or services.catalog.has_had_key(scope.writer)
-        self._has_uploads = True
         self._upload_marker: UploadListMarker | None = None
         self._marker = START
         self._page: VersionPage | None = None
         """Kept for a retry, so that the versions that a failed attempt removed are counted."""
 
-    def progress(self) -> WorkerProgress:
-        return WorkerProgress(progress=f"{format_count(self.examined, 'version')} examined")
-
-    def _summary(self) -> str:
+    def summary(self) -> str:
         return (
             f"{self.versions.count} versions, {self.markers.count} delete markers and"
             f" {self.uploads.count} uploads removed"
         )
 
-    async def _step(self) -> StepResult:
-        if self._is_canceled:
-            return self._end(JobState.CANCELED)
+    async def run(self) -> None:
+        for step in (self._next_uploads, self._next_page):
+            while await self._step(step, _ATTEMPTS):
+                pass
+        if not (self._is_key_known or self.uploads.count):
+            raise InvalidArgument(_UNKNOWN_KEY)
+
+    def _checked_bucket(self) -> Bucket:
         bucket = self._services.catalog.bucket_by_id(self.bucket)
         check_purge_versioning(bucket)
-        try:
-            result = await (self._next_uploads() if self._has_uploads else self._next_page(bucket))
-        except Unavailable as error:
-            return self._retry(error, _ATTEMPTS)
-        self._attempts = 0
-        return result
+        return bucket
 
-    async def _next_uploads(self) -> StepResult:
+    async def _next_uploads(self) -> bool:
+        """Handle one page, and return whether there is another. So does `_next_page`."""
+        self._checked_bucket()
         page = await self._services.uploads.list_uploads(
             self.bucket, after=self._upload_marker, limit=PAGE_UPLOADS
         )
@@ -109,8 +111,8 @@ class PurgeJob(BucketJob):
                 self._count_writer(writer_of(entry.upload.attributes), entry.key, size)
                 if self.scope.covers_writer(writer_of(entry.upload.attributes)):
                     self.uploads.add(entry.key, size)
-        self._upload_marker, self._has_uploads = page.next, page.next is not None
-        return BUSY
+        self._upload_marker = page.next
+        return page.next is not None
 
     async def _purge_upload(self, entry: UploadEntry) -> int | None:
         """Return the upload's size if it was started or received a part in the period. Abort it if
@@ -133,7 +135,8 @@ class PurgeJob(BucketJob):
                 return size
         return None
 
-    async def _next_page(self, bucket: Bucket) -> StepResult:
+    async def _next_page(self) -> bool:
+        bucket = self._checked_bucket()
         page = self._page = self._page or await page_after(
             self._services.listing, bucket.id, self._marker, limit=PAGE_VERSIONS
         )
@@ -144,21 +147,17 @@ class PurgeJob(BucketJob):
         chosen = [one for one in chosen if not self.scope.is_doubtful(one.mtime_ms, now_ms)]
         for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
             if refusal is not None:
-                self._add_failure(entry.key, refusal)
+                self.report.add_failure(entry.key, refusal)
             else:
                 (self.markers if entry.is_marker else self.versions).add(entry.key, entry.size)
         for entry in recent:
             self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
         for entry in doubtful:
-            self._add_failure(entry.key, _FUTURE)
+            self.report.add_failure(entry.key, _FUTURE)
         self._note_earlier_writes(page.entries)
-        self.examined += len(page.entries)
-        if page.next is None:
-            if not (self._is_key_known or self.uploads.count):
-                return self._end(JobState.FAILED, _UNKNOWN_KEY)
-            return self._end(JobState.FINISHED)
-        self._marker, self._page = page.next, None
-        return BUSY
+        self.report.examined += len(page.entries)
+        self._marker, self._page = page.next or START, None
+        return page.next is not None
 
     def _note_earlier_writes(self, entries: Sequence[VersionEntry]) -> None:
         for entry in entries:
@@ -186,11 +185,12 @@ class PurgeJob(BucketJob):
                     bucket, entry.key, version, is_current=entry.is_latest
                 )
         try:
-            check_removal(lock, self.started_ms, bypass=True)
+            check_removal(lock, self.report.started_ms, bypass=True)
         except ObjectLocked as error:
             return error.message
         return None
 
     def _count_writer(self, writer: str | None, key: bytes, size: int) -> None:
-        if writer in self.writers or len(self.writers) < WRITERS_MAX:
-            self.writers.setdefault(writer, KeyTally()).add(key, size)
+        writers, writer = self.report.writers, writer or ""
+        if writer in writers or len(writers) < WRITERS_MAX:
+            writers.setdefault(writer, KeyTally()).add(key, size)

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
+from garage_lite.core.errors import DiskFull, GarageLiteError
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import LockMode, default_retention
 from garage_lite.core.model.vault import former_locks
@@ -34,9 +36,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.core.text.plurals import format_count
-from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, JobState, KeyTally
-from garage_lite.core.workers.runtime.runner import BUSY, StepResult, WorkerProgress
+from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
 
 PAGE_VERSIONS: Final = 500
 _CONCURRENT_KEYS: Final = 8
@@ -62,6 +62,7 @@ class RestoreJob(BucketJob):
     """One restore or preview. `examined` counts keys, including those that are deleted now and
     were deleted then."""
 
+    kind, unit = "restore", "key"
     log = logging.getLogger(__name__)
     busy_message = "Another restore of this bucket is running."
 
@@ -69,54 +70,40 @@ class RestoreJob(BucketJob):
         self, services: JobServices, bucket: Bucket, point: RestorePoint, *, preview: bool
     ) -> None:
         """Raises NotAllowedHere or InvalidArgument."""
-        super().__init__(services, bucket.id, point, preview)
+        request = {"prefix": point.prefix.decode(errors="replace"), "to_ms": point.to_ms}
+        super().__init__(services, bucket.id, request, preview)
         check_versioning(bucket)
-        check_point(bucket, point, self.started_ms)
-        self.name = f"Bucket restore{' preview' if preview else ''} {self.id}"
+        check_point(bucket, point, self.report.started_ms)
         self.point = point
-        self.warnings = warnings_for(bucket, point, self.started_ms)
-        self.unchanged = 0
-        self.restored, self.deleted = KeyTally(), KeyTally()
-        self._reader = HistoryReader(point.to_ms)
-        self._marker = VersionListMarker(b"", None)
+        self.warnings = self.report.warnings = warnings_for(bucket, point, self.report.started_ms)
+        self.restored, self.deleted = self._tally("restored"), self._tally("deleted")
         self._has_deletions = self._is_second_pass = False
 
-    def progress(self) -> WorkerProgress:
-        return WorkerProgress(progress=f"{format_count(self.examined, 'key')} examined")
-
-    def _summary(self) -> str:
+    def summary(self) -> str:
         return f"{self.restored.count} restored, {self.deleted.count} deleted"
 
-    async def _step(self) -> StepResult:
-        try:
-            page = await self._services.listing.versions(
-                self.bucket,
-                prefix=self.point.prefix,
-                key_marker=self._marker.key,
-                version_marker=self._marker.version_id,
-                limit=PAGE_VERSIONS,
-            )
-        except Unavailable as error:
-            return self._retry(error, _LISTING_ATTEMPTS)
-        self._attempts = 0
-        histories = iter(self._reader.feed(page.entries, is_last=page.next is None))
+    async def run(self) -> None:
+        await self._pass()
+        if self._has_deletions:
+            self._is_second_pass = True
+            await self._pass()
 
-        async def drain() -> None:
-            while not self._is_canceled and (history := next(histories, None)):
-                await self._restore_key(history)
+    async def _pass(self) -> None:
+        reader, marker = HistoryReader(self.point.to_ms), VersionListMarker(b"", None)
+        read = partial(self._services.listing.versions, self.bucket, prefix=self.point.prefix)
+        while True:
+            after = partial(read, key_marker=marker.key, version_marker=marker.version_id)
+            page = await self._step(partial(after, limit=PAGE_VERSIONS), _LISTING_ATTEMPTS)
+            histories = iter(reader.feed(page.entries, is_last=page.next is None))
+            await gather_or_cancel([self._drain(histories) for _ in range(_CONCURRENT_KEYS)])
+            self.job.check_canceled()
+            if page.next is None:
+                return
+            marker = page.next if reader.is_within_key else VersionListMarker(page.next.key, None)
 
-        await gather_or_cancel([drain() for _ in range(_CONCURRENT_KEYS)])
-        if self._is_canceled:
-            return self._end(JobState.CANCELED)
-        if page.next is None:
-            if self._is_second_pass or not self._has_deletions:
-                return self._end(JobState.FINISHED)
-            self._is_second_pass, self._marker = True, VersionListMarker(b"", None)
-            self._reader = HistoryReader(self.point.to_ms)
-            return BUSY
-        is_within_key = self._reader.is_within_key
-        self._marker = page.next if is_within_key else VersionListMarker(page.next.key, None)
-        return BUSY
+    async def _drain(self, histories: Iterator[KeyHistory]) -> None:
+        while not self.job.is_canceled and (history := next(histories, None)):
+            await self._restore_key(history)
 
     async def _restore_key(self, history: KeyHistory) -> None:
         """Restore one key, or report why not. Raises the errors that would recur for every key."""
@@ -141,14 +128,14 @@ class RestoreJob(BucketJob):
             elif then and action is RestoreAction.COPY and await self._copy(bucket, history):
                 self.restored.add(then.key, then.size)
             elif not current.is_marker:
-                self.unchanged += 1
+                self.report.unchanged += 1
         except DiskFull as error:
             raise DiskFull(self._no_space(bucket)) from error
         except GarageLiteError as error:
-            self._add_failure(current.key, error.message)
+            self.report.add_failure(current.key, error.message)
             if not self.is_preview:
                 self.log.warning("%s: cannot restore %r: %s", self.name, current.key, error.message)
-        self.examined += 1
+        self.report.examined += 1
 
     def _no_space(self, bucket: Bucket) -> str:
         """Say what is left to do. A purge is no help with versions in compliance mode."""

@@ -68,7 +68,7 @@ class Workers:
         self.marks = marks
         self._layout = layout
         self._recovering = sync.recovering
-        self.runner = WorkerRunner(store.clock)
+        self.runner = WorkerRunner(store.clock, sync.cluster.clock_is_sane)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
             store,

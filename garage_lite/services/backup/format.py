@@ -89,7 +89,7 @@ class Summary:
     object_bytes: int
     blocks: int
     run: int = 0
-    """The node's `Schedule.run` in this generation."""
+    """The node's `BackupSchedule.run` in this generation."""
 
 
 @dataclass(frozen=True, slots=True)

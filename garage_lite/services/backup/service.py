@@ -9,9 +9,10 @@ import asyncio
 import contextlib
 import errno
 import logging
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from dataclasses import replace
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
@@ -32,6 +33,8 @@ from garage_lite.core.health.backups import (
     Verification,
 )
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.node import Node
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.folder import Claimant, Folder, claim
@@ -51,7 +54,6 @@ log = logging.getLogger(__name__)
 
 SNAPSHOT_NAME: Final = "backup-snapshot"
 """The running backup's snapshot, in the metadata directory so that its SSTables are links."""
-POLL_SECONDS: Final = 10.0
 BUSY_SECONDS: Final = 5.0
 """How long a backup waits for the previous one to end."""
 _MESSAGE_CHARS_MAX: Final = 1000
@@ -98,9 +100,9 @@ class BackupService:
         self._was_missing = True  # the disk may have returned while the node was off
         self._exclusive = asyncio.Lock()
         self._recording = asyncio.Lock()
-        self._wake = asyncio.Event()
         self._is_requested = False
-        self._scheduled_run: asyncio.Task[None] | None = None
+        # The rest lets blocks be deleted between runs that take longer than their interval.
+        self._scheduler = Scheduler(node.workers.runner, self._next_job, POLL_SECONDS)
 
     @property
     def is_running(self) -> bool:
@@ -223,12 +225,12 @@ class BackupService:
             changed = change(self.record)
             await self._node.state.set(STATE_NAME, changed.encode())
             self.record = changed
-        self._wake.set()
+        self._scheduler.wake()
 
     def _cancel_run(self) -> None:
         self.verification = None
-        if self._scheduled_run is not None:
-            self._scheduled_run.cancel()
+        if self._scheduler.job is not None:
+            self._scheduler.job.cancel()
 
     def run_now(self) -> None:
         """Start a run into the scheduled folder, unless one is running. Raises NotAllowedHere."""
@@ -237,7 +239,7 @@ class BackupService:
                 "No backup folder is set. Set one with `garage-lite backup schedule`."
             )
         self._is_requested = self.progress is None or self._is_verifying
-        self._wake.set()
+        self._scheduler.wake()
 
     def verify_now(self) -> None:
         """Start to verify the scheduled folder, which delays runs. Raises NotAllowedHere."""
@@ -247,39 +249,31 @@ class BackupService:
             raise NotAllowedHere("A backup is running. Verify it when it has finished.")
         if not self._is_verifying:
             self._is_verifying, self.verification, self.progress = True, None, Progress("verify")
-            self._wake.set()
+            self._scheduler.wake()
 
     async def run_schedule(self) -> None:
         """Run the backups that are due, until cancelled."""
         async with self._exclusive:
             await asyncio.to_thread(self._remove_snapshot)  # left by a crash
-        while True:
-            self._wake.clear()
-            if self._is_verifying:
-                await self._supervise(self._verify())
-                self._is_verifying = False
+        await self._scheduler.run()
+
+    async def _next_job(self, now_ms: int | None) -> Job | float:
+        if not self._is_verifying:
             await self._notice_damage()
             await self._notice_returned_disk()
-            schedule = self.record.schedule
-            is_due = (
-                self.record.is_due(self._host.clock.now_ms()) and self._node.cluster.clock_is_sane()
-            )
-            is_busy = self._exclusive.locked() or self._is_verifying
-            if schedule and (is_due or self._is_requested) and not is_busy:
-                self._is_requested, self.progress = False, Progress("snapshot")
-                await self._supervise(self._run(schedule.folder))
-                await self._notice_returned_disk()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(POLL_SECONDS):
-                    await self._wake.wait()
-
-    async def _supervise(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work` in a task that a change of the schedule can cancel."""
-        self._scheduled_run = asyncio.create_task(work)
-        try:
-            await asyncio.gather(self._scheduled_run, return_exceptions=True)
-        finally:
-            self._scheduled_run = self.progress = None
+        if self.record.schedule is None:
+            self._is_verifying, self.progress = False, None
+            return POLL_SECONDS
+        path = self.record.schedule.folder
+        if self._is_verifying:
+            work, finish = partial(self._verify, path), partial(self._end_verification, path)
+            return Job("Backup verification", work, finish, progress=self._progress_text)
+        is_due = self._is_requested or (now_ms is not None and self.record.is_due(now_ms))
+        if not is_due or self._exclusive.locked():
+            return POLL_SECONDS
+        self._is_requested, self.progress = False, Progress("snapshot")
+        work, finish = partial(self._back_up, path), partial(self._end_backup, path)
+        return Job("Backup", work, finish, progress=self._progress_text)
 
     async def _notice_returned_disk(self) -> None:
         """After a failure, request a run as soon as a missing folder is there again."""
@@ -306,36 +300,38 @@ class BackupService:
     def _report(self, progress: Progress) -> None:
         self.progress = progress
 
-    async def _verify(self) -> None:
-        """Damage counts as a failed run, so that it is alerted and a run soon repairs it."""
-        if self.record.schedule is None:
-            return
-        path, message = self.record.schedule.folder, None
-        try:
-            found = await verify(self._host, path, self._report)
-        except Exception as error:
-            expected = isinstance(error, GarageLiteError)
-            message = str(error) if expected else f"An internal error: {error!r}"
-            log.error("%s can't be verified: %s", path, message, exc_info=not expected)
-        else:
-            if problems := found.problems:
-                message = f"The backup is incomplete. {problems[0]}."
-            if found.damage.count:
-                then = "The next backup repairs it." if found.is_noted else "Check its disk."
-                message = f"The backup is damaged (files affected: {found.damage.count}). {then}"
-                failure = FailedRun(self._host.clock.now_ms(), message)
-                await self._note(lambda record: record.failed(path, failure))
-        self.verification = Verification(self._host.clock.now_ms(), message)
+    def _progress_text(self) -> str:
+        phase, done, total, _ = self.progress or Progress("")
+        return f"{phase} {done}/{total}" if total else phase
 
-    async def _run(self, path: str) -> None:
-        try:
-            await self._back_up(path)
-        except Exception as error:
-            expected = isinstance(error, GarageLiteError)
-            message = str(error) if expected else f"An internal error: {error!r}"
-            log.error("The backup into %s failed: %s", path, message, exc_info=not expected)
-            failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])
-            await self._note(lambda record: record.failed(path, failure))
+    async def _note_failure(self, path: str, message: str) -> None:
+        failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])
+        await self._note(lambda record: record.failed(path, failure))
+
+    async def _verify(self, path: str) -> None:
+        """Damage counts as a failed run, so that it is alerted and a run soon repairs it."""
+        found = await verify(self._host, path, self._report)
+        if found.damage.count:
+            then = "The next backup repairs it." if found.is_noted else "Check its disk."
+            message = f"The backup is damaged (files affected: {found.damage.count}). {then}"
+            await self._note_failure(path, message)
+            raise BackupFailed(message)
+        if found.problems:
+            raise BackupFailed(f"The backup is incomplete. {found.problems[0]}.")
+
+    async def _end_verification(self, path: str, state: JobState, error: str | None) -> None:
+        if error is not None:
+            log.error("The verification of %s failed: %s", path, error)
+        if state is not JobState.CANCELED:
+            self.verification = Verification(self._host.clock.now_ms(), error)
+        self._is_verifying, self.progress = False, None
+
+    async def _end_backup(self, path: str, _: JobState, error: str | None) -> None:
+        if error is not None:
+            log.error("The backup into %s failed: %s", path, error)
+            await self._note_failure(path, error)
+        self.progress = None
+        await self._notice_returned_disk()
 
     async def _back_up(self, path: str) -> None:
         folder = Folder(self._host.files, path)

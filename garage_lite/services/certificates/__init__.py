@@ -1,8 +1,7 @@
 """HTTPS under the owner's domain: certificates from an ACME CA, and S3 and websites on one port.
 
-Only `feature` and the operations are imported by a node that has no domain.
+Only the operations are imported by a node that has no domain.
 
-    feature       what the rest of the node knows about HTTPS; loads the service on first use
     operations    the admin operations on the settings and the status
     check_operations  those that test a domain and open the router's ports
     settings      the saved settings and their validation

@@ -11,16 +11,16 @@ which saves an order if its name comes back.
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 from collections.abc import Collection
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
+from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.ports import Clock, Files
+from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.certificates.lego import Issued, remove_tree
 from garage_lite.services.certificates.names import CERTIFICATES_MAX, wildcard_of
 from garage_lite.services.certificates.schedule import CertificateRecord
@@ -28,7 +28,7 @@ from garage_lite.web.http.tls import Certificate
 
 log = logging.getLogger(__name__)
 
-RECORDS_NAME: Final = "records.json"
+RECORDS_NAME: Final = "records"
 
 
 class CertificateStore:
@@ -36,22 +36,21 @@ class CertificateStore:
 
     def __init__(self, files: Files, directory: Path, clock: Clock) -> None:
         self._files, self._directory, self._clock = files, directory, clock
+        self._job_files = JobFiles(files, str(directory))
         self.records: dict[str, CertificateRecord] = {}
         self._loaded: dict[str, Certificate] = {}
 
-    def load(self) -> None:
-        """Read the files. Whatever is damaged is logged and will be obtained again. This blocks."""
+    async def load(self) -> None:
+        """Read the files. Whatever is damaged is logged and will be obtained again."""
         try:
-            saved = json.loads((self._directory / RECORDS_NAME).read_bytes())
+            saved = await self._job_files.read(RECORDS_NAME) or {}
             self.records = {name: CertificateRecord(**each) for name, each in saved.items()}
-        except FileNotFoundError:
-            return
         except (OSError, ValueError, TypeError, AttributeError) as error:
-            log.error("%s can't be read: %s", self._directory / RECORDS_NAME, error)
+            log.error("%s.json can't be read: %s", self._directory / RECORDS_NAME, error)
         for name, record in list(self.records.items()):
             try:
                 if record.expires_ms:
-                    self._loaded[name] = self._read(_file_name(name))
+                    self._loaded[name] = await asyncio.to_thread(self._read, _file_name(name))
             except ConfigError as error:
                 log.error("The certificate for %s is not usable: %s", name, error.message)
                 del self.records[name]
@@ -78,11 +77,12 @@ class CertificateStore:
         return self._loaded[max(names, key=ranks.__getitem__)]
 
     async def install(self, name: str, issued: Issued, record: CertificateRecord) -> None:
-        """Store a new certificate and start using it. Raises OSError or ConfigError."""
+        """Store a new certificate and start using it. The records must have been saved before.
+        Raises OSError or ConfigError."""
 
         def write() -> Certificate:
             draft = f"{_file_name(name)}.draft"
-            self._write(draft, issued.pem)
+            replace_whole(self._files, str(self._directory), draft, issued.pem)
             certificate = self._read(draft)
             (self._directory / draft).rename(self._directory / _file_name(name))
             return certificate
@@ -93,13 +93,8 @@ class CertificateStore:
 
     async def save(self) -> None:
         """Write the records. Raises OSError."""
-        text = json.dumps({name: asdict(record) for name, record in self.records.items()})
-        await asyncio.to_thread(self._write, RECORDS_NAME, text.encode())
-
-    def _write(self, name: str, content: bytes) -> None:
-        if not self._directory.exists():
-            make_directory_durably(self._files, str(self._directory))
-        replace_whole(self._files, str(self._directory), name, content)
+        records = {name: asdict(record) for name, record in self.records.items()}
+        await self._job_files.save(RECORDS_NAME, records)
 
     async def prune(self, needed: Collection[str]) -> None:
         """Delete the unneeded certificates that have expired or are too many. Raises OSError."""
@@ -121,6 +116,7 @@ class CertificateStore:
     async def clear(self) -> None:
         """Delete everything. Raises OSError."""
         self.records, self._loaded = {}, {}
+        await self._job_files.flush()
         await asyncio.to_thread(remove_tree, self._directory)
 
 

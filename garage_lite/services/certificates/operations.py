@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.services.certificates.feature import HttpsFeature
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.certificates.settings import HttpsSettings
 
-HTTPS: Final[ServiceKey[HttpsFeature]] = ServiceKey()
+HTTPS: Final[ServiceKey[Lazy[HttpsService]]] = ServiceKey()
 _TEXTS: Final = {
     "domain": "domain",
     "email": "email",
@@ -34,7 +34,7 @@ _FLAGS: Final = {
 
 
 async def load_service(context: AdminContext) -> HttpsService:
-    return await asyncio.shield(context.services.require(HTTPS).load())
+    return await asyncio.shield(context.services.require(HTTPS).get())
 
 
 @reads("GetHttpsStatus")

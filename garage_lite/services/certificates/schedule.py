@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
+from garage_lite.core.backoff import backoff
+
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 60 * MINUTE_MS
 RETRY_FIRST_MS: Final = 15 * MINUTE_MS
@@ -48,7 +50,7 @@ class CertificateRecord:
 
     def failed(self, error: str, now_ms: int, *, is_rate_limited: bool) -> CertificateRecord:
         """Return the record after a failure. The delay doubles, but less so close to expiry."""
-        delay_ms = min(RETRY_FIRST_MS << min(self.failures, 10), RETRY_MAX_MS)
+        delay_ms = backoff(self.failures + 1, RETRY_FIRST_MS, RETRY_MAX_MS)
         if self.is_valid(now_ms):
             delay_ms = max(RETRY_FIRST_MS, min(delay_ms, (self.expires_ms - now_ms) // 4))
         if is_rate_limited:

@@ -1,7 +1,7 @@
 """Applies the HTTPS settings: saves them, opens the ports, and keeps the certificates current.
 
-One background task opens the ports and runs the orders, one at a time. A change of the settings
-stops that task, and starts a new one when the change is saved.
+A scheduler opens the ports and runs the orders, one at a time. It is stopped while a change of the
+settings is saved.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
@@ -19,7 +20,9 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whol
 from garage_lite.core.errors import BadRequest, ConfigError, DataDirError
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.core.workers.runtime.scheduler import Scheduler
 from garage_lite.services.certificates import names
 from garage_lite.services.certificates.certificates import CertificateStore
 from garage_lite.services.certificates.forwarding import WebPortForwarding
@@ -75,6 +78,7 @@ class CertificateStatus(NamedTuple):
 class HttpsService:
     def __init__(
         self,
+        runner: WorkerRunner,
         directory: str,
         files: Files,
         clock: Clock,
@@ -90,8 +94,11 @@ class HttpsService:
         self._load_error: str | None = None
         self._lock = asyncio.Lock()
         self._writing = asyncio.Lock()
-        """Held by the task while it writes files or opens ports, so that it is not cancelled."""
-        self._task: asyncio.Task[None] | None = None
+        """Held while an order writes files or ports are opened, so that this is not cancelled."""
+        self._scheduler = Scheduler(runner, self._next_job)
+        self._reopen_ms = 0
+        self._is_requested = False
+        """Whether the owner has asked for the orders that are due, whatever the clock's state."""
         self._ordering: str | None = None
         self._is_stopped = False
         self._checks = 0
@@ -99,6 +106,7 @@ class HttpsService:
     async def start(self) -> None:
         """Resume with the saved settings. Failures are reported by `errors`."""
         await asyncio.to_thread(self._load)
+        await self.store.load()
         async with self._paused():
             pass
 
@@ -111,7 +119,6 @@ class HttpsService:
         except (OSError, ValueError, TypeError, AttributeError, BadRequest) as error:
             self._load_error = f"{path} can't be read ({error}). Set the domain again."
             log.error("%s", self._load_error)
-        self.store.load()
 
     async def stop(self, drain_seconds: float) -> None:
         self._is_stopped = True
@@ -120,18 +127,20 @@ class HttpsService:
 
     @contextlib.asynccontextmanager
     async def _paused(self) -> AsyncIterator[None]:
-        """Stop the task during the block, then apply the settings. Raises DataDirError."""
+        """Stop the scheduler during the block, then apply the settings. Raises DataDirError."""
         async with self._lock:
             try:
                 async with self._writing:
-                    await cancel_and_wait(self._task)
+                    await self._scheduler.stop()
+                    self._ordering = None
                 yield
             except OSError as error:
                 raise self._write_error(error) from error
             finally:
                 if self.settings is not None and not self._is_stopped:
                     self._ports.use_domain(self.settings.domain)
-                    self._task = asyncio.create_task(self._run(self.settings))
+                    self._reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
+                    self._scheduler.start()
                     async with self._writing:
                         await self._ports.open(self)
 
@@ -219,13 +228,10 @@ class HttpsService:
                 raise BadRequest("No domain is set. Set one with `garage-lite domain set`.")
             await self._ports.open(self)
             self._make_due(force=force)
-            is_ordering = self._ordering is not None
-        if not is_ordering:
-            async with self._paused():
-                pass
+            self._scheduler.wake()
 
     def _make_due(self, *, force: bool) -> None:
-        now_ms = self._clock.now_ms()
+        now_ms, self._is_requested = self._clock.now_ms(), True
         for name in self._needed():
             record = self.store.record(name)
             if force or record.retry_ms:
@@ -247,6 +253,11 @@ class HttpsService:
             for alias, is_set in bucket.aliases.items()
             if is_set and (host := names.site_host(self.settings.domain, alias))
         ]
+
+    def public_websites(self) -> list[dict[str, str | None]] | None:
+        """Return the websites with their addresses, or None if no domain is set."""
+        found = [{"alias": a, "host": host, "url": self.url(host)} for a, host in self.websites()]
+        return None if self.settings is None else found
 
     def _wanted(self) -> list[str]:
         if self.settings is None:
@@ -277,6 +288,7 @@ class HttpsService:
         return [error for error in found if error]
 
     def problems(self) -> tuple[tuple[str, str], ...]:
+        """Return the name of a certificate, or "", and the reason for each alert."""
         general = self._load_error or self._ports.https_error
         found = [("", general)] if general else []
         domain = "" if self.settings is None else self.settings.domain
@@ -313,31 +325,26 @@ class HttpsService:
             return None
         return names.console_host(self.settings.domain)
 
-    # --- the background task
+    # --- orders
 
-    async def _run(self, settings: HttpsSettings) -> None:
-        reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
-        while True:
-            try:
-                async with self._writing:
-                    if self._clock.monotonic_ms() >= reopen_ms:
-                        reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
-                        await self._ports.open(self)
-                    await self.store.prune(self._needed())
-                due = next((each.name for each in self.certificates() if each.is_busy), None)
-                if due is not None:
-                    await self._order(settings, due)
-                    continue
-            except OSError as error:
-                log.error("Can't write to %s: %s", self._directory, error.strerror)
-            except Exception:
-                log.exception("Certificate renewal failed")
-            await asyncio.sleep(POLL_SECONDS)
-
-    async def _order(self, settings: HttpsSettings, name: str) -> None:
-        """Make one attempt, and record its outcome. Raises OSError if that can't be saved."""
-        store, before = self.store, self.store.record(name)
+    async def _next_job(self, now_ms: int | None) -> Job | float:
+        async with self._writing:
+            if self._clock.monotonic_ms() >= self._reopen_ms:
+                self._reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
+                await self._ports.open(self)
+            if now_ms is not None:
+                await self.store.prune(self._needed())
+        name = next((each.name for each in self.certificates() if each.is_busy), None)
+        self._is_requested &= name is not None
+        if name is None or (now_ms is None and not self._is_requested):
+            return POLL_SECONDS
         self._ordering = name
+        return Job(f"Certificate {name}", partial(self._order, name), partial(self._finish, name))
+
+    async def _order(self, name: str) -> None:
+        """Make one attempt."""
+        store, before, settings = self.store, self.store.record(name), self.settings
+        assert settings is not None
         try:
             async with self._writing:
                 store.records[name] = before.attempted(self._clock.now_ms())
@@ -358,23 +365,28 @@ class HttpsService:
                     await store.save()
             raise
         except OrderFailed as error:
-            await self._record_failure(name, error)
+            self._record_failure(name, error)
         except (OSError, ConfigError) as error:
-            await self._record_failure(name, OrderFailed(f"The node can't store it: {error}."))
+            self._record_failure(name, OrderFailed(f"The node can't store it: {error}."))
+
+    async def _finish(self, name: str, _: JobState, unexpected: str | None) -> None:
+        if unexpected is not None:
+            self._record_failure(name, OrderFailed(unexpected))
+        try:
+            if self.store.record(name).error:
+                await self.store.save()
         finally:
             self._ordering = None
 
-    async def _record_failure(self, name: str, error: OrderFailed) -> None:
-        async with self._writing:
-            record, now_ms = self.store.record(name), self._clock.now_ms()
-            if error.message != record.error or not error.is_local:
-                log.warning("No certificate for %s: %s", name, error.message)
-            self.store.records[name] = (
-                record.postponed(error.message, now_ms)
-                if error.is_local
-                else record.failed(error.message, now_ms, is_rate_limited=error.is_rate_limited)
-            )
-            await self.store.save()
+    def _record_failure(self, name: str, error: OrderFailed) -> None:
+        record, now_ms = self.store.record(name), self._clock.now_ms()
+        if error.message != record.error or not error.is_local:
+            log.warning("No certificate for %s: %s", name, error.message)
+        self.store.records[name] = (
+            record.postponed(error.message, now_ms)
+            if error.is_local
+            else record.failed(error.message, now_ms, is_rate_limited=error.is_rate_limited)
+        )
 
     async def _obtain(self, settings: HttpsSettings, name: str) -> Issued:
         """Order a certificate. A website's own domain may be with another DNS provider, so HTTP-01

@@ -411,8 +411,9 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
 
 
 def _mirrors(page: Exposition, context: AdminContext) -> None:
-    figures = context.mirrors.figures(context.clock.now_ms()) if context.mirrors else {}
-    behind = dict(context.mirrors.behind()) if context.mirrors else {}
+    mirrors = context.mirrors and context.mirrors.loaded
+    figures = mirrors.figures(context.clock.now_ms()) if mirrors else {}
+    behind = dict(context.mirrors_behind())
 
     def add(name: str, info: str, values: Mapping[str, int]) -> None:
         samples = [({"mirror": each}, values[each]) for each in sorted(values)]

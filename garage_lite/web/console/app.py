@@ -130,7 +130,7 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         if not _load_routes.cache_info().currsize:
             await asyncio.to_thread(_load_routes)
         route, ctx.path_params = _load_routes().find(request.method, path)
-    https = console.node.admin.https if request.secure and console.node is not None else None
+    https = console.node.admin.domain if request.secure and console.node is not None else None
     refusal = console.origin_check.rejection(
         info,
         form=route is not None and route.form,

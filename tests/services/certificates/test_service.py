@@ -13,6 +13,7 @@ import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import BadRequest
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.certificates.schedule import HOUR_MS
 from garage_lite.services.certificates.service import HttpsService
 from garage_lite.services.certificates.settings import HttpsSettings
@@ -24,7 +25,7 @@ RATE_LIMITED = "echo 'acme: error: 429 :: urn:ietf:params:acme:error:rateLimited
 
 
 @contextlib.asynccontextmanager
-async def running(directory, script):
+async def running(directory, script, is_clock_sane=True):
     program = directory / "lego"
     await asyncio.to_thread(program.write_text, f"#!/bin/sh\n{script}\n")
     await asyncio.to_thread(program.chmod, 0o700)
@@ -33,8 +34,9 @@ async def running(directory, script):
     )
     environ = {"GARAGE_LITE_LEGO": str(program), "LD_LIBRARY_PATH": "/x", "GARAGE_RPC_SECRET": "s"}
     catalog = SimpleNamespace(buckets=list)
+    runner = WorkerRunner(SystemClock(), lambda: is_clock_sane)
     service = HttpsService(
-        f"{directory}/https", LocalFiles(), SystemClock(), catalog, ports, environ
+        runner, f"{directory}/https", LocalFiles(), SystemClock(), catalog, ports, environ
     )
     await service.start()
     try:
@@ -69,6 +71,12 @@ async def test_stopping_ends_lego_and_does_not_delay_the_order(tmp_path):
         pid = await until_async(lambda: pid_file.exists() and pid_file.read_text().strip())
     assert not await asyncio.to_thread(Path(f"/proc/{pid}").exists)
     async with running(tmp_path, RATE_LIMITED) as service:
+        assert (await outcome(service)).record.failures == 1
+
+
+async def test_the_owner_can_order_while_the_clock_is_not_trusted(tmp_path):
+    async with running(tmp_path, RATE_LIMITED, is_clock_sane=False) as service:
+        await service.change(lambda _: SETTINGS)
         assert (await outcome(service)).record.failures == 1
 
 

@@ -1,15 +1,15 @@
 """Two nodes and a mirror between them, through a proxy that injects faults."""
 
 from dataclasses import replace
-from functools import partial
 
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.client.s3 import S3Client
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine import retry
 from garage_lite.services.transfer.mirror import destination, service
 from garage_lite.services.transfer.mirror.record import Settings
 from garage_lite.services.transfer.mirror.service import Mirrors, MirrorServices
@@ -40,7 +40,9 @@ class Pair:
         )
         self.doubt = None
         node = here.storage, here.names, lambda: [HERE], lambda _: 0, self._doubt
-        self.services = MirrorServices(LocalFiles(), str(directory), *node, NeverRestored())
+        self.clock_is_sane = True
+        runner = WorkerRunner(here.clock, lambda: self.clock_is_sane)
+        self.services = MirrorServices(runner, LocalFiles(), str(directory), *node, NeverRestored())
         self.mirrors = Mirrors(self.services)
 
     async def _doubt(self):
@@ -108,7 +110,7 @@ async def p(tmp_path, monkeypatch):
     quick = Backoff(attempts=2, first_s=0.001)
     monkeypatch.setattr(service, "RUN_BACKOFF", quick)
     monkeypatch.setattr(service, "CHECK_BACKOFF", quick)
-    monkeypatch.setattr(service, "Retrier", partial(Retrier, pauses=(0, 0, 0)))
+    monkeypatch.setattr(retry, "STEP_BACKOFF", Backoff(attempts=4, first_s=0))
     monkeypatch.setattr(destination, "PART_BYTES_MIN", 5000)
 
     def named(context):

@@ -103,7 +103,8 @@ async def test_multipart_upload(w):
     part = await w.client.put_part("bucket", "k", upload, 1, chunks(b"x" * 300_000), 300_000)
     w.proxy.inject(faults.s3_error(200, "InternalError"), method="POST")
     assert (await w.client.complete_upload("bucket", "k", upload, [part])).endswith("-1")
-    assert (await w.client.head("bucket", "k", part_number=1)).parts_count == 1
+    head = await w.client.head("bucket", "k", part_number=1)
+    assert head.headers["x-amz-mp-parts-count"] == "1"
     await w.client.abort_upload("bucket", "k", upload)
 
 

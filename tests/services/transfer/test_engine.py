@@ -10,6 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.services.transfer.client.backoff import Backoff
+from garage_lite.services.transfer.engine import retry as retries
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
@@ -25,9 +28,8 @@ from garage_lite.services.transfer.engine.report import (
     Estimate,
     Report,
 )
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine.retry import retry
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
-from garage_lite.services.transfer.engine.state import JobFiles
 
 
 class Side:
@@ -71,10 +73,16 @@ class Side:
         return size
 
 
+@pytest.fixture(scope="module", autouse=True)
+def three_attempts_without_pauses():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(retries, "STEP_BACKOFF", Backoff(attempts=3, first_s=0))
+        yield
+
+
 async def run(source, destination, report=None, **options):
     report = report or Report()
-    retry = Retrier(report, (0, 0))
-    await copy_bucket(source, destination, report, "b", RunOptions(**options), retry)
+    await copy_bucket(source, destination, report, "b", RunOptions(**options))
     return report
 
 
@@ -141,8 +149,8 @@ async def test_an_outage_stops_the_run_instead_of_failing_every_key():
 @pytest.mark.parametrize(("failing", "is_worth_repeating"), [("a", True), ("b", False)])
 async def test_a_run_tells_whether_an_outage_has_ended(failing, is_worth_repeating):
     source, destination, report = Side({"a": "x", "b": "x"}), Side(), Report()
-    destination.faults[failing] = [TemporaryError("down")]
-    arguments = source, destination, report, "b", RunOptions(concurrency=1), Retrier(report, ())
+    destination.faults[failing] = [TemporaryError("down") for _ in range(3)]
+    arguments = source, destination, report, "b", RunOptions(concurrency=1)
     assert await copy_bucket(*arguments) is is_worth_repeating
     destination.order = sorted(destination.etags)
     assert await copy_bucket(*arguments) is False
@@ -151,14 +159,13 @@ async def test_a_run_tells_whether_an_outage_has_ended(failing, is_worth_repeati
 
 async def test_nested_retries_do_not_multiply():
     report, attempts = Report(), []
-    retry = Retrier(report, (0, 0))
 
     async def failing():
         attempts.append(report.retrying)
         raise TemporaryError("busy")
 
     with pytest.raises(TemporaryError):
-        await retry(lambda: retry(failing))
+        await retry(report, lambda: retry(report, failing))
     assert attempts == [None, "busy", "busy"]
 
 
@@ -186,13 +193,13 @@ async def test_the_time_left_follows_from_the_count_and_the_speed():
     assert (counts.total, counts.total_bytes, estimate.seconds_left) == (100, 1000, 30)
 
 
-async def test_job_files_are_private_and_damage_is_skipped(tmp_path):
+async def test_job_files_are_private_and_damage_is_marked(tmp_path):
     jobs = JobFiles(LocalFiles(), str(tmp_path / "jobs"))
     assert await jobs.load() == {}
     await jobs.save("one", {"secret": "s"})
     assert stat.S_IMODE((tmp_path / "jobs/one.json").stat().st_mode) == 0o600
     (tmp_path / "jobs/two.json").write_text("{")
     (tmp_path / "jobs/three.json.new").write_text("a secret from before a crash")
-    assert await jobs.load() == {"one": {"secret": "s"}}
+    assert await jobs.load() == {"one": {"secret": "s"}, "two": None}
     await jobs.remove("one")
     assert [path.name for path in (tmp_path / "jobs").iterdir()] == ["two.json"]

@@ -1,5 +1,6 @@
 """Mirrors between two nodes, through a proxy that injects faults."""
 
+import asyncio
 import hashlib
 import re
 import stat
@@ -9,7 +10,6 @@ from functools import partial
 
 import pytest
 
-from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import InvalidArgument, QuorumNotReached
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
@@ -17,8 +17,6 @@ from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.mirror import record as records
 from garage_lite.services.transfer.mirror import service, uploads
 from garage_lite.services.transfer.mirror.destination import SOURCE_ETAG
-from garage_lite.services.transfer.mirror.loader import MirrorLoader
-from garage_lite.services.transfer.mirror.service import Mirrors
 from tests.services.transfer import proxy as faults
 from tests.services.transfer.mirror_pair import p
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
@@ -284,12 +282,28 @@ async def test_unusable_destinations_are_refused_and_nothing_is_saved(p):
     assert p.record.settings == good
 
 
+async def test_only_requested_runs_start_while_the_clock_is_not_trusted(p):
+    p.clock_is_sane = False
+    first = await p.add()
+    p.here.clock.offset_s = -300
+    assert p.record.next_run_ms(now_ms := p.here.clock.now_ms()) == now_ms
+    mirror = p.mirrors.by_name["m"]
+    await until_async(lambda: mirror.scheduler.job is None)
+    mirror.scheduler.wake()
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert mirror.scheduler.job is None and p.record.last_run == first
+    p.clock_is_sane = True
+    mirror.scheduler.wake()
+    await until_async(lambda: p.record.last_run != first)
+
+
 async def test_a_damaged_file_is_reported_and_can_be_removed(p):
     await p.add()
     await p.mirrors.stop()
     (p.directory / "m.json").write_text("{")
-    async with MirrorLoader(LocalFiles(), str(p.directory), lambda: Mirrors(p.services)) as loader:
-        assert [name for name, _ in loader.behind()] == ["m"]
-        await loader.loaded.remove("m")
-        assert loader.behind() == []
+    await p.restart()
+    assert [name for name, _ in p.mirrors.behind()] == ["m"]
+    await p.mirrors.remove("m")
+    assert p.mirrors.behind() == []
     assert list(p.directory.iterdir()) == []

@@ -39,6 +39,8 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
@@ -135,6 +137,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     objects = Objects(storage)
     copies = Copies(storage, objects, Uploads(storage))
+    reports = JobFiles(files, str(tmp_path / "bucket-jobs"))
     for_jobs = JobServices(
         catalog, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
     )
@@ -151,7 +154,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         workers=workers,
-        bucket_jobs=BucketJobs(for_jobs, workers.runner),
+        bucket_jobs=Lazy(BucketJobs(for_jobs, workers.runner, reports).load),
         cluster=Cluster.without_peers(HERE),
         operations=OPERATIONS,
         access=TokenAuthorizer(

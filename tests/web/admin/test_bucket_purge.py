@@ -16,7 +16,6 @@ from garage_lite.core.model.object_lock.retention import (
 )
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers import bucket_jobs, bucket_purge
-from garage_lite.core.workers.runtime.runner import BUSY
 from tests.web.admin.handlers.objects import Content
 from tests.web.admin.versioned_bucket import Versioned
 
@@ -97,7 +96,7 @@ async def test_only_a_retention_in_governance_mode_is_bypassed(bucket):
 
 
 async def test_a_step_that_finds_the_disk_full_is_repeated_and_counted_once(bucket, monkeypatch):
-    then, objects = bucket.moment(), bucket.lone.context.bucket_jobs.services.objects
+    then, objects = bucket.moment(), (await bucket.lone.context.bucket_jobs.get()).services.objects
     for key in (b"a", b"b"):
         await bucket.write("k", key)
     delete_many = objects.delete_many
@@ -108,7 +107,7 @@ async def test_a_step_that_finds_the_disk_full_is_repeated_and_counted_once(buck
         raise DiskFull
 
     monkeypatch.setattr(objects, "delete_many", fail_half_way)
-    monkeypatch.setattr(bucket_jobs, "_RETRY", BUSY)
+    monkeypatch.setattr(bucket_jobs, "RETRY_SECONDS", 0)
     job = await bucket.purge(then, accessKeyId="k")
     assert (job["state"], counts(job)) == ("finished", (2, 0, 0)) and not await bucket.versions()
 
@@ -157,7 +156,9 @@ async def test_a_restore_on_a_full_disk_points_to_the_purge(bucket, monkeypatch)
     async def refuse(request):
         raise DiskFull("Space will be freed shortly.")
 
-    monkeypatch.setattr(bucket.lone.context.bucket_jobs.services.copies, "copy_object", refuse)
+    monkeypatch.setattr(
+        (await bucket.lone.context.bucket_jobs.get()).services.copies, "copy_object", refuse
+    )
     job = await bucket.restore(then)
     assert job["state"] == "failed" and "bucket purge-writes" in job["error"]
     assert "freed shortly" not in job["error"]

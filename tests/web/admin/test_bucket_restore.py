@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import random
 
 import pytest
@@ -17,7 +18,10 @@ from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers import bucket_jobs, bucket_restore
+from garage_lite.core.workers.runtime import job_files
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from tests.core.store.objects.customer_keys import KEY as CUSTOMER_KEY
+from tests.waiting import until_async
 from tests.web.admin.handlers.objects import Content
 from tests.web.admin.versioned_bucket import Versioned
 
@@ -168,6 +172,75 @@ async def test_a_running_restore_is_shared_and_can_be_stopped(bucket, lone, monk
     released.set()
     assert "suspended" in (await bucket.ended(job))["error"]
     assert list(await bucket.state()) == [b"new"]
+
+
+async def restarted(bucket):
+    """Stop the jobs as a node does, and return the reports that the next start finds."""
+    context = bucket.lone.context
+    await context.workers.runner.stop()
+    before = await context.bucket_jobs.get()
+    runner = WorkerRunner(context.clock, lambda: True)
+    after = bucket_jobs.BucketJobs(before.services, runner, before._files)
+    context.bucket_jobs.loaded = await after.load()
+    return await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
+
+
+async def test_reports_survive_a_restart_and_name_the_interruption(bucket, monkeypatch, tmp_path):
+    monkeypatch.setattr(bucket_restore, "PAGE_VERSIONS", 2)
+    for key in ("é".encode(), b"b"):
+        await bucket.put(key, b"old")
+    finished, then = await bucket.restore(bucket.moment()), bucket.moment()
+    await bucket.restore(then, confirm=False)
+    purge = {"bucketId": bucket.hex, "after": then, "allKeys": True}
+    await bucket.do("PurgeBucketWrites", purge)
+    jobs = await bucket.lone.context.bucket_jobs.get()
+    await until_async(lambda: jobs.of(bucket.id, "purge")[0].state == "finished")
+    purges = await bucket.do("ListBucketPurges", {"bucketId": bucket.hex})
+    for key in ("é".encode(), b"b"):
+        await bucket.put(key, b"new")
+    is_stuck, versions = asyncio.Event(), Listing.versions
+
+    async def stuck_at_the_second_page(*arguments, **options):
+        if options["key_marker"] and not is_stuck.is_set():
+            is_stuck.set()
+            await asyncio.Future()
+        return await versions(*arguments, **options)
+
+    monkeypatch.setattr(Listing, "versions", stuck_at_the_second_page)
+    await bucket.start(then, confirm=True)
+    await is_stuck.wait()
+    (tmp_path / "bucket-jobs/damaged.json").write_text("{")
+    (tmp_path / "bucket-jobs/other.json").write_text("[1]")
+    interrupted, earlier = await restarted(bucket)
+    assert earlier == finished and counts(interrupted) == (1, 0, 0, 0)
+    assert interrupted["state"] == "failed" and "interrupted" in interrupted["error"]
+    assert await bucket.do("ListBucketPurges", {"bucketId": bucket.hex}) == purges
+    assert counts(await bucket.restore(then)) == (1, 0, 1, 0)
+    assert len(list((tmp_path / "bucket-jobs").iterdir())) == 4, "the damaged files are gone"
+
+
+@pytest.mark.parametrize("saves_with_room", [0, 1])
+async def test_a_job_runs_on_a_full_disk_and_is_not_taken_for_interrupted(
+    bucket, monkeypatch, saves_with_room
+):
+    then, room = bucket.moment(), [job_files.replace_whole] * saves_with_room
+    await bucket.put(b"new", b"x")
+
+    def replace_whole(*arguments):
+        if not room:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        room.pop()(*arguments)
+
+    monkeypatch.setattr(job_files, "replace_whole", replace_whole)
+    job = await bucket.restore(then)
+    assert (job["state"], counts(job)) == ("finished", (0, 1, 0, 0))
+    assert await restarted(bucket) == []
+
+
+async def test_the_files_of_displaced_reports_are_removed(bucket, tmp_path):
+    for _ in range(bucket_jobs.JOBS_MAX + 2):
+        await bucket.restore(bucket.moment())
+    assert len(list((tmp_path / "bucket-jobs").iterdir())) == bucket_jobs.JOBS_MAX
 
 
 async def test_previews_do_not_displace_the_report_of_a_restore(bucket):

@@ -1,6 +1,10 @@
-"""The framework that runs background workers. It does not know what any worker does.
+"""The framework that runs background workers and long jobs. It does not know what they do.
 
-runner      starts and stops workers, tracks their status and backs off after errors
+runner      starts and stops workers and jobs, tracks their status and backs off after errors
+job         one run of a long job: cancellation, checkpoints and the outcome
+job_files   the records of jobs, as JSON files
+scheduler   starts jobs when they are due
+lazy        loads a service on first use
 variables   worker settings that can be changed at run time
 repair      the scan, recheck and fix loop of operator-initiated repairs
 """

@@ -2,7 +2,7 @@
 them.
 
 A worker performs one bounded step at a time and reports whether there is more to do. The runner
-does not know what the steps are.
+does not know what the steps are. It also runs long jobs (`job.py`), and lists them as workers.
 
 An error never ends a worker. It is counted, reported, and followed by Garage's exponential backoff:
 1.5 to the power of the number of consecutive errors, in seconds, up to about a minute.
@@ -21,6 +21,7 @@ from typing import Final, NamedTuple, Protocol
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.workers.runtime.job import Job
 
 log = logging.getLogger(__name__)
 
@@ -99,11 +100,11 @@ class WorkerStatus:
     progress: WorkerProgress
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, slots=True)
 class _Entry:
     id: int
-    worker: Worker
-    is_paused: Callable[[], bool]
+    worker: Worker | Job
+    is_paused: Callable[[], bool] = bool
     state: WorkerState = WorkerState.IDLE
     rest_us: int = 0
     errors: int = 0
@@ -112,13 +113,18 @@ class _Entry:
     last_error_us: int | None = None
     task: asyncio.Task[None] | None = field(default=None, repr=False)
 
+    def progress(self) -> WorkerProgress:
+        if isinstance(self.worker, Job):
+            return WorkerProgress(progress=self.worker.progress() or None)
+        return _PAUSED if self.is_paused() else self.worker.progress()
+
 
 class WorkerRunner:
     """Runs the workers of one node. `start` and `add` may be called at any time, and `stop`
     once."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, clock: Clock, clock_is_sane: Callable[[], bool]) -> None:
+        self._clock, self._clock_is_sane = clock, clock_is_sane
         self._entries: list[_Entry] = []
         self._added = 0
         self._context = contextvars.copy_context()
@@ -133,15 +139,36 @@ class WorkerRunner:
         The worker starts immediately if the runner has been started or `at_once` is true. It takes
         no step while `paused_while()` is true, which means that the metadata can't be trusted.
         """
-        self._added += 1
-        entry = _Entry(self._added, worker, paused_while)
-        ended = [one for one in self._entries if one.state is WorkerState.DONE]
-        for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
-            self._entries.remove(one)
-        self._entries.append(entry)
+        entry = self._register(worker)
+        entry.is_paused = paused_while
         if self._started or at_once:
             self._launch(entry)
         return entry.id
+
+    def start_job(self, job: Job) -> Job:
+        """Start a job and return it. If the runner is stopping, the job is interrupted at once."""
+        entry = self._register(job)
+        entry.state = WorkerState.BUSY
+        if self.is_stopping:
+            job.interrupt()
+        job.task = self._launch(entry)
+        return job
+
+    def _register(self, worker: Worker | Job) -> _Entry:
+        self._added += 1
+        ended = [one for one in self._entries if one.state is WorkerState.DONE]
+        for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
+            self._entries.remove(one)
+        self._entries.append(_Entry(self._added, worker))
+        return self._entries[-1]
+
+    @property
+    def is_stopping(self) -> bool:
+        return self._stopping.is_set()
+
+    def trusted_now_ms(self) -> int | None:
+        """Return the time, or None while the wall clock can't be trusted."""
+        return self._clock.now_ms() if self._clock_is_sane() else None
 
     def start(self) -> None:
         """Start the workers that are not running yet. No worker is started after `stop`."""
@@ -161,15 +188,18 @@ class WorkerRunner:
                 entry.consecutive,
                 entry.last_error,
                 entry.last_error_us,
-                _PAUSED if entry.is_paused() else entry.worker.progress(),
+                entry.progress(),
             )
             for entry in self._entries
         ]
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
-        """Let each worker finish its current step, and cancel those that take longer than
-        `seconds`."""
+        """Interrupt the jobs, let each worker finish its current step, and cancel those that take
+        longer than `seconds`."""
         self._stopping.set()
+        for entry in self._entries:
+            if isinstance(entry.worker, Job):
+                entry.worker.interrupt()
         tasks = [entry.task for entry in self._entries if entry.task is not None]
         if not tasks:
             return
@@ -180,20 +210,28 @@ class WorkerRunner:
             log.warning("%d background workers were cancelled at shutdown", len(late))
             await asyncio.wait(late)
 
-    def _launch(self, entry: _Entry) -> None:
+    def _launch(self, entry: _Entry) -> asyncio.Task[None]:
         # Do not inherit the context of the request that started the worker, or its trace would
         # never end.
-        context = self._context.copy()
-        entry.task = asyncio.create_task(self._run(entry), name=entry.worker.name, context=context)
+        context, worker = self._context.copy(), entry.worker
+        run = self._run_job(entry, worker) if isinstance(worker, Job) else self._run(entry, worker)
+        entry.task = asyncio.create_task(run, name=worker.name, context=context)
+        return entry.task
 
-    async def _run(self, entry: _Entry) -> None:
+    async def _run_job(self, entry: _Entry, job: Job) -> None:
+        await job.run()
+        entry.state = WorkerState.DONE
+        if not job.stays_listed:
+            self._entries.remove(entry)
+
+    async def _run(self, entry: _Entry, worker: Worker) -> None:
         while not self._stopping.is_set():
             if entry.is_paused():
                 entry.state, entry.rest_us = IDLE
                 await self._sleep(PAUSE_SECONDS)
                 continue
             entry.state, entry.rest_us = WorkerState.BUSY, 0
-            step = await self._step(entry)
+            step = await self._step(entry, worker)
             entry.state, entry.rest_us = step
             match step.state:
                 case WorkerState.DONE:
@@ -201,14 +239,14 @@ class WorkerRunner:
                 case WorkerState.THROTTLED:
                     await self._sleep(step.rest_us / 1_000_000)
                 case WorkerState.IDLE:
-                    await self._wait_for_work(entry)
+                    await self._wait_for_work(entry, worker)
                 case WorkerState.BUSY:
                     await asyncio.sleep(0)
         entry.state = WorkerState.DONE
 
-    async def _step(self, entry: _Entry) -> StepResult:
+    async def _step(self, entry: _Entry, worker: Worker) -> StepResult:
         try:
-            step = await entry.worker.work()
+            step = await worker.work()
         except Exception as error:
             return self._failed(entry, error)
         entry.consecutive = 0
@@ -227,10 +265,10 @@ class WorkerRunner:
     async def _sleep(self, seconds: float) -> None:
         await wait_for_event(self._stopping, seconds)
 
-    async def _wait_for_work(self, entry: _Entry) -> None:
+    async def _wait_for_work(self, entry: _Entry, worker: Worker) -> None:
         """Wait until the worker signals new work or the runner stops."""
         waits = [
-            asyncio.create_task(entry.worker.wait()),
+            asyncio.create_task(worker.wait()),
             asyncio.create_task(self._stopping.wait()),
         ]
         try:

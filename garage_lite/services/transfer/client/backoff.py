@@ -1,4 +1,4 @@
-"""Exponential backoff for requests that failed for a temporary reason."""
+"""How often, and after which pauses, a transfer repeats what has failed for a temporary reason."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
+from garage_lite.core.backoff import backoff
 from garage_lite.services.transfer.client.errors import RemoteError
 
 T = TypeVar("T")
@@ -18,10 +19,13 @@ class Backoff:
     first_s: float = 0.25
     longest_s: float = 30.0
 
-    def pause_s(self, failures: int, retry_after_s: float = 0) -> float:
-        """Return the pause after `failures` failures in a row. It honours Retry-After."""
-        doubled = self.first_s * 2.0 ** min(failures - 1, 30)
-        return min(max(doubled, retry_after_s), self.longest_s)
+    def pause_s(self, failures: int, retry_after_s: float = 0) -> float | None:
+        """Return the pause after `failures` failures in a row, or None if no attempt is left. It
+        honours Retry-After."""
+        if failures >= self.attempts:
+            return None
+        doubled_s = backoff(failures, self.first_s, self.longest_s)
+        return min(max(doubled_s, retry_after_s), self.longest_s)
 
     async def run(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds, fails permanently, or has used all attempts."""
@@ -31,7 +35,7 @@ class Backoff:
                 return await attempt()
             except RemoteError as error:
                 failures += 1
-                if not error.temporary or failures >= self.attempts:
-                    raise
                 pause_s = self.pause_s(failures, error.retry_after_s)
+                if not error.temporary or pause_s is None:
+                    raise
             await asyncio.sleep(pause_s)

@@ -74,10 +74,6 @@ class Head:
         return http_time_ms(self.headers.get("last-modified", ""))
 
     @property
-    def parts_count(self) -> int | None:
-        return _number(self.headers.get("x-amz-mp-parts-count", ""))
-
-    @property
     def metadata(self) -> dict[str, str]:
         """The user metadata, with the prefix `x-amz-meta-` in its names."""
         return {n: value for n, value in self.headers.items() if n.startswith("x-amz-meta-")}

@@ -312,9 +312,6 @@ class S3Client:
             return ""
         return reply.headers.get("server", "")
 
-    async def put_subresource(self, bucket: str, name: str, body: bytes) -> None:
-        await self._connection.fetch(Request("PUT", bucket, "", {name: ""}, _digest(body), body))
-
     # --- reading objects
 
     async def head(

@@ -6,5 +6,4 @@ store.
     report      counts, failures and the estimate of the time left
     retry       repeats a step with exponential backoff
     run         copies one bucket
-    state       saves a job in a file
 """

@@ -38,6 +38,9 @@ class Counts:
     def done(self) -> int:
         return self.copied + self.unchanged + self.conflicts + self.failed + self.gone
 
+    def progress_text(self) -> str:
+        return f"{self.done}/{'?' if self.total is None else self.total} objects"
+
     def to_json(self) -> dict[str, int | None]:
         return {
             "copied": self.copied,
@@ -55,7 +58,7 @@ class Counts:
 
 
 @dataclass(slots=True)
-class Finding:
+class KeyMessage:
     """A failure of one key, or a note with the first key that it applies to."""
 
     bucket: str
@@ -67,9 +70,9 @@ class Finding:
 @dataclass(slots=True)
 class Report:
     buckets: dict[str, Counts] = field(default_factory=dict)
-    failures: list[Finding] = field(default_factory=list)
+    failures: list[KeyMessage] = field(default_factory=list)
     """The first FAILURES_MAX failures and conflicts."""
-    notes: list[Finding] = field(default_factory=list)
+    notes: list[KeyMessage] = field(default_factory=list)
     """The first NOTES_MAX different notes."""
     transferred_bytes: int = 0
     """Includes the attempts that failed."""
@@ -81,7 +84,7 @@ class Report:
 
     def add_failure(self, bucket: str, key: str, message: str) -> None:
         if len(self.failures) < FAILURES_MAX:
-            self.failures.append(Finding(bucket, _text(key), _text(message)))
+            self.failures.append(KeyMessage(bucket, _text(key), _text(message)))
 
     def add_note(self, bucket: str, key: str, message: str) -> None:
         message = _text(message)
@@ -90,7 +93,7 @@ class Report:
                 note.count += 1
                 return
         if len(self.notes) < NOTES_MAX:
-            self.notes.append(Finding(bucket, _text(key), message))
+            self.notes.append(KeyMessage(bucket, _text(key), message))
 
     def start_over(self, bucket: str) -> None:
         """Forget what another pass over the bucket will find again. What was copied stays."""
@@ -120,8 +123,8 @@ class Report:
         """Raises LookupError, TypeError or AttributeError if `data` is not from `pack`."""
         return cls(
             {name: Counts(**counts) for name, counts in data["buckets"].items()},
-            [Finding(**each) for each in data["failures"]],
-            [Finding(**each) for each in data["notes"]],
+            [KeyMessage(**each) for each in data["failures"]],
+            [KeyMessage(**each) for each in data["notes"]],
             data["transferred_bytes"],
         )
 

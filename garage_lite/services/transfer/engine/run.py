@@ -25,7 +25,7 @@ from garage_lite.services.transfer.engine.interfaces import (
 )
 from garage_lite.services.transfer.engine.merge import Pair, pairs, without_repeats
 from garage_lite.services.transfer.engine.report import Counts, Report
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine.retry import retry
 
 T = TypeVar("T")
 
@@ -59,12 +59,7 @@ async def count_source(source: Source, report: Report, bucket: str) -> None:
 
 
 async def copy_bucket(
-    source: Source,
-    destination: Destination,
-    report: Report,
-    bucket: str,
-    options: RunOptions,
-    retry: Retrier | None = None,
+    source: Source, destination: Destination, report: Report, bucket: str, options: RunOptions
 ) -> bool:
     """Copy what differs, and record the outcome of every key in the report under `bucket`.
 
@@ -73,7 +68,7 @@ async def copy_bucket(
     the same report.
     """
     report.start_over(bucket)
-    return await _Run(source, destination, report, bucket, options, retry or Retrier(report)).run()
+    return await _Run(source, destination, report, bucket, options).run()
 
 
 def _size(history: History) -> int:
@@ -83,16 +78,15 @@ def _size(history: History) -> int:
 class _KeyTransfer:
     """See `interfaces.KeyTransfer`."""
 
-    def __init__(self, report: Report, bucket: str, pair: Pair, retry: Retrier) -> None:
+    def __init__(self, report: Report, bucket: str, pair: Pair) -> None:
         self._report = report
         self._bucket = bucket
         self._counts = report.counts(bucket)
         self._key = pair.key
         self._left = _size(pair.wanted)
-        self._retry = retry
 
     async def retry(self, step: Callable[[], Awaitable[T]]) -> T:
-        return await self._retry(step)
+        return await retry(self._report, step)
 
     def advance(self, size: int) -> None:
         self._report.transferred_bytes += size
@@ -115,14 +109,12 @@ class _Run:
         report: Report,
         bucket: str,
         options: RunOptions,
-        retry: Retrier,
     ) -> None:
         self._source = source
         self._destination = destination
         self._report = report
         self._bucket = bucket
         self._options = options
-        self._retry = retry
         self._counts: Counts = report.counts(bucket)
         self._copied_earlier = self._counts.copied
         """Keys that an interrupted pass copied. This pass finds them unchanged."""
@@ -192,7 +184,7 @@ class _Run:
             self._key_ended.set()
 
     async def _record_outcome(self, pair: Pair) -> None:
-        counts, transfer = self._counts, _KeyTransfer(self._report, self._bucket, pair, self._retry)
+        counts, transfer = self._counts, _KeyTransfer(self._report, self._bucket, pair)
         try:
             await self._copy(pair, transfer)
             self._has_recovered |= self._failures_in_a_row > 0
@@ -214,14 +206,14 @@ class _Run:
         key, wanted, found = pair
         for _ in range(_CHANGES_MAX):
             if found is None:
-                found = await self._retry(lambda: self._destination.lookup(key))
+                found = await retry(self._report, lambda: self._destination.lookup(key))
             try:
                 size = None
                 if not (found and self._destination.is_up_to_date(wanted, found)):
                     size = await self._destination.store(self._source, wanted, found, transfer)
             except ObjectChanged as error:
                 cause = str(error)
-                wanted, found = await self._retry(lambda: self._source.lookup(key)), None
+                wanted, found = await retry(self._report, lambda: self._source.lookup(key)), None
                 if not wanted:
                     raise ObjectGone from None
                 continue

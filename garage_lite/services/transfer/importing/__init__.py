@@ -4,7 +4,6 @@ content      reads an object, resuming after a broken connection, and checks it 
 context      the parts of a node that imports use
 destination  a bucket of this cluster as the destination of the engine
 job          runs one import, bucket by bucket
-loader       loads the service on first use
 operations   the admin operations
 plan         decides which versions of a key to copy
 probe        checks the source before an import starts

@@ -10,6 +10,7 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 
 CREDENTIALS: Final = "credentials"
 """The name of the job file with the source's credentials. It exists while an import runs."""
@@ -21,6 +22,7 @@ class ImportContext(NamedTuple):
     uploads: Uploads
     access: BucketAccess
     keys: AccessKeys
+    runner: WorkerRunner
     files: Files
     directory: str
     """Where the jobs are saved."""

@@ -41,7 +41,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     TemporaryError,
     TransferError,
 )
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine.report import Report
+from garage_lite.services.transfer.engine.retry import retry
 from garage_lite.services.transfer.importing.plan import (
     VERSIONS_PER_KEY_MAX,
     Plan,
@@ -77,7 +78,7 @@ class LocalDestination:
         catalog: CatalogCache,
         bucket: BucketId,
         options: ImportOptions,
-        retry: Retrier,
+        report: Report,
     ) -> None:
         self._target = target
         self._tables = target.storage.tables
@@ -85,14 +86,14 @@ class LocalDestination:
         self._catalog = catalog
         self._bucket_id = bucket
         self._options = options
-        self._retry = retry
+        self._report = report
 
     async def _locally(self, step: Callable[[], Awaitable[T]]) -> T:
         async def attempt() -> T:
             with local_errors():
                 return await step()
 
-        return await self._retry(attempt)
+        return await retry(self._report, attempt)
 
     # --- what is here
 

@@ -14,13 +14,14 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Final
 
 from garage_lite.core import errors
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.client import errors as remote
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.s3 import S3Client
@@ -29,7 +30,6 @@ from garage_lite.services.transfer.engine.interfaces import (
     TemporaryError,
     TransferError,
 )
-from garage_lite.services.transfer.engine.retry import PAUSES_SECONDS, Retrier
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
 from garage_lite.services.transfer.importing.context import ImportContext
 from garage_lite.services.transfer.importing.destination import SAME_CONTENT, LocalDestination
@@ -39,7 +39,6 @@ from garage_lite.services.transfer.importing.record import (
     ImportOptions,
     ImportRecord,
     SourceAccess,
-    State,
 )
 from garage_lite.services.transfer.importing.source import Clients, RemoteSource, remote_errors
 from garage_lite.services.transfer.importing.writer import (
@@ -56,18 +55,12 @@ log = logging.getLogger(__name__)
 _PASSES_MAX: Final = 2
 """The second pass copies the keys that failed during a short outage."""
 _VERSIONED: Final = re.compile(rb"<Status>\s*(Enabled|Suspended)")
-
-
-class Patience(NamedTuple):
-    """How long an import keeps trying. All times are in seconds."""
-
-    listings: Backoff = Backoff(attempts=7)
-    objects: Backoff = Backoff(attempts=2)
-    step_pauses: Sequence[float] = PAUSES_SECONDS
-    outage_pauses: Sequence[float] = (2, 10, 30)
-    """Between passes over a bucket that get nowhere."""
-    restart_pauses: Sequence[float] = (60, 120, 300, 600)
-    """Further pauses after a restart, because after a power cut the source may start later."""
+_LISTING_BACKOFF: Final = Backoff(attempts=7)
+_OBJECT_BACKOFF: Final = Backoff(attempts=2)
+_OUTAGE_BACKOFF: Final = Backoff(attempts=4, first_s=6)
+"""Between passes over a bucket that get nowhere."""
+_RESUMED_BACKOFF: Final = Backoff(attempts=9, first_s=6, longest_s=375)
+"""The same after a restart, because after a power cut the source may start later."""
 
 
 @contextlib.contextmanager
@@ -90,7 +83,6 @@ class ImportJob:
         context: ImportContext,
         record: ImportRecord,
         access: SourceAccess,
-        patience: Patience,
         *,
         is_resumed: bool,
     ) -> None:
@@ -98,13 +90,11 @@ class ImportJob:
         self._record = record
         self._report = record.report
         self._access = access
-        self._patience = patience
-        self._pauses = (*patience.outage_pauses, *(patience.restart_pauses if is_resumed else ()))
-        self._retry = Retrier(record.report, patience.step_pauses)
+        self._backoff = _RESUMED_BACKOFF if is_resumed else _OUTAGE_BACKOFF
         endpoint, clock = endpoint_of(access), context.storage.clock
         self._clients = Clients(
-            S3Client(endpoint, clock, backoff=patience.listings),
-            S3Client(endpoint, clock, backoff=patience.objects),
+            S3Client(endpoint, clock, backoff=_LISTING_BACKOFF),
+            S3Client(endpoint, clock, backoff=_OBJECT_BACKOFF),
         )
         self._garage: GarageTakeover | None = None
 
@@ -115,11 +105,13 @@ class ImportJob:
             for client in self._clients:
                 await stack.enter_async_context(client)
             self._garage = await stack.enter_async_context(
-                garage_takeover(self._context, self._access, self._patience.listings)
+                garage_takeover(self._context, self._access, _LISTING_BACKOFF)
             )
             if self._garage is not None:
                 await self._persist(self._garage.load)
-            pending = [one for one in record.buckets if one.state in (State.WAITING, State.RUNNING)]
+            pending = [
+                one for one in record.buckets if one.state in (JobState.WAITING, JobState.RUNNING)
+            ]
             await stack.enter_async_context(in_background(self._count(pending)))
             for bucket in pending:
                 await self._import(bucket)
@@ -127,7 +119,7 @@ class ImportJob:
                 names = [bucket.name for bucket in record.buckets]
                 await self._persist(partial(self._garage.take_the_rest, names))
                 self._keep_key_notes()
-        if failed := [bucket for bucket in record.buckets if bucket.state is State.FAILED]:
+        if failed := [bucket for bucket in record.buckets if bucket.state is JobState.FAILED]:
             others = (
                 f" {format_count(len(failed) - 1, 'more bucket')} failed." if failed[1:] else ""
             )
@@ -152,7 +144,7 @@ class ImportJob:
 
     async def _persist(self, step: Callable[[], Awaitable[None]]) -> None:
         """Repeat a step through an outage, for as long as it copies something in between."""
-        pauses = iter(self._pauses)
+        failures = 0
         while True:
             copied = self._report.sum().copied
             try:
@@ -161,9 +153,8 @@ class ImportJob:
                 self._report.retrying = None
                 return
             except TemporaryError as error:
-                if self._report.sum().copied > copied:
-                    pauses = iter(self._pauses)
-                if (pause := next(pauses, None)) is None:
+                failures = 1 if self._report.sum().copied > copied else failures + 1
+                if (pause := self._backoff.pause_s(failures)) is None:
                     raise
                 self._report.retrying = str(error)
                 log.warning("The import continues in %g s: %s", pause, error)
@@ -171,12 +162,12 @@ class ImportJob:
 
     async def _import(self, bucket: BucketRecord) -> None:
         """Raises TemporaryError, which would stop the other buckets too."""
-        bucket.state = State.RUNNING
+        bucket.state = JobState.RUNNING
         try:
             await self._persist(partial(self._import_once, bucket))
-            bucket.state = State.FINISHED
+            bucket.state = JobState.FINISHED
         except TransferError as error:
-            bucket.state, bucket.error = State.FAILED, str(error)
+            bucket.state, bucket.error = JobState.FAILED, str(error)
             if isinstance(error, TemporaryError):
                 raise
 
@@ -262,7 +253,7 @@ class ImportJob:
         )
         await abort_leftovers(context.uploads, bucket_id, target.initiator)
         catalog = context.access.catalog
-        destination = LocalDestination(target, catalog, bucket_id, options, self._retry)
+        destination = LocalDestination(target, catalog, bucket_id, options, self._report)
         source = self._source(name, options.versions)
         report = self._report
         for _ in range(_PASSES_MAX):
@@ -270,5 +261,5 @@ class ImportJob:
             report.notes = [
                 n for n in report.notes if (n.bucket, n.message) != (name, SAME_CONTENT)
             ]
-            if not await copy_bucket(source, destination, report, name, RunOptions(), self._retry):
+            if not await copy_bucket(source, destination, report, name, RunOptions()):
                 return

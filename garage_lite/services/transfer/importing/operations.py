@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.text.normalize import trim
-from garage_lite.services.transfer.importing.loader import ImportLoader
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
     from garage_lite.services.transfer.importing.service import Imports
 
-IMPORTS: Final[ServiceKey[ImportLoader]] = ServiceKey()
+IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
 
 
 @changes("ListImportSourceBuckets", password=False, refresh=False)
 async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any:
     access = _access(fields)
     fields.end()
-    found = await (await context.services.require(IMPORTS).service()).probe(access, ())
+    found = await (await context.services.require(IMPORTS).get()).probe(access, ())
     return {"url": found.access.url, "buckets": found.buckets}
 
 
@@ -34,7 +34,7 @@ async def start_import(context: AdminContext, fields: AdminFields) -> Any:
     access, buckets = _access(fields), fields.texts("buckets")
     options = ImportOptions(*map(fields.flag, ("versions", "overwrite", "ignoreEtags", "recheck")))
     fields.end()
-    service = await context.services.require(IMPORTS).service()
+    service = await context.services.require(IMPORTS).get()
     return _import_json(service, await service.start(access, buckets, options))
 
 
@@ -42,7 +42,7 @@ async def start_import(context: AdminContext, fields: AdminFields) -> Any:
 async def list_imports(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     loader = context.services.find(IMPORTS)
-    service = loader and await loader.service_if_used()
+    service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []
 
 
@@ -50,7 +50,7 @@ async def list_imports(context: AdminContext, fields: AdminFields) -> Any:
 async def get_import(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.text("id")
     fields.end()
-    service = await context.services.require(IMPORTS).service()
+    service = await context.services.require(IMPORTS).get()
     return _import_json(service, service.find(wanted))
 
 
@@ -58,7 +58,7 @@ async def get_import(context: AdminContext, fields: AdminFields) -> Any:
 async def cancel_import(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.text("id")
     fields.end()
-    service = await context.services.require(IMPORTS).service()
+    service = await context.services.require(IMPORTS).get()
     return _import_json(service, await service.cancel(wanted))
 
 

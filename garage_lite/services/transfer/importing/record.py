@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
-from enum import StrEnum
 from typing import Any, Final
 
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.report import Report
 from garage_lite.services.transfer.takeover.notes import Kind
 
@@ -13,16 +13,6 @@ BUCKETS_MAX: Final = 1000
 SETTINGS_CHARS_MAX: Final = 256 * 1024
 """The notes about the settings of all buckets."""
 _FORMAT: Final = 1
-
-
-class State(StrEnum):
-    WAITING = "waiting"
-    """Only for a bucket that the import has not reached."""
-    RUNNING = "running"
-    FINISHED = "finished"
-    """Every key was examined. The counts say whether all were copied."""
-    FAILED = "failed"
-    CANCELED = "canceled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +44,7 @@ class SourceAccess:
 @dataclass(slots=True)
 class BucketRecord:
     name: str
-    state: State = State.WAITING
+    state: JobState = JobState.WAITING
     error: str | None = None
     notes: list[tuple[str, str]] = field(default_factory=list)
     """The kind and the message of each note about the bucket's settings."""
@@ -71,7 +61,8 @@ class ImportRecord:
     buckets: list[BucketRecord]
     started_ms: int
     ended_ms: int | None = None
-    state: State = State.RUNNING
+    state: JobState = JobState.RUNNING
+    """FINISHED means that every key was examined. The counts say whether all were copied."""
     error: str | None = None
     report: Report = field(default_factory=Report)
     key_notes: list[tuple[str, str]] = field(default_factory=list)
@@ -97,18 +88,18 @@ class ImportRecord:
 
         return settings(self) == settings(other)
 
-    def end(self, state: State, now_ms: int, error: str | None = None) -> None:
+    def end(self, state: JobState, now_ms: int, error: str | None = None) -> None:
         self.state, self.ended_ms, self.error = state, now_ms, error
         self.report.retrying = None
         for bucket in self.buckets:
-            if bucket.state is State.RUNNING:
+            if bucket.state is JobState.RUNNING:
                 bucket.state = state
 
     @property
     def is_complete(self) -> bool:
         """Whether every object of every bucket is here."""
         counts = self.report.sum()
-        return self.state is State.FINISHED and not (counts.failed or counts.conflicts)
+        return self.state is JobState.FINISHED and not (counts.failed or counts.conflicts)
 
     def pack(self) -> dict[str, Any]:
         return {"format": _FORMAT, **asdict(self)}
@@ -122,10 +113,10 @@ class ImportRecord:
                 raise ValueError("it has a newer format")
             fields["options"] = ImportOptions(**fields["options"])
             fields["buckets"] = [
-                BucketRecord(**(each | {"state": State(each["state"])}))
+                BucketRecord(**(each | {"state": JobState(each["state"])}))
                 for each in fields["buckets"]
             ]
-            fields["state"] = State(fields["state"])
+            fields["state"] = JobState(fields["state"])
             fields["report"] = Report.unpack(fields["report"])
             return cls(**fields)
         except (LookupError, TypeError, AttributeError) as error:

@@ -14,27 +14,24 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, NodeStopping, NotAllowedHere, StorageFailed
-from garage_lite.core.tasks import in_background
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.transfer.engine.interfaces import TransferError
 from garage_lite.services.transfer.engine.report import Counts, Estimate, Report
-from garage_lite.services.transfer.engine.state import JobFiles
 from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
-from garage_lite.services.transfer.importing.job import ImportJob, Patience
+from garage_lite.services.transfer.importing.job import ImportJob
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
     BucketRecord,
     ImportOptions,
     ImportRecord,
     SourceAccess,
-    State,
 )
 
 log = logging.getLogger(__name__)
 
 RECORDS_MAX: Final = 10
-PATIENCE: Final = Patience()
-_SAVE_SECONDS: Final = 10
 
 
 @contextlib.contextmanager
@@ -50,10 +47,8 @@ class Imports:
         self._context = context
         self._files = JobFiles(context.files, context.directory)
         self._changing = asyncio.Lock()
-        self._task: asyncio.Task[None] | None = None
-        self._copying: asyncio.Task[None] | None = None
+        self._job: Job | None = None
         self._is_stopped = False
-        self._is_canceled = False
         self.records: list[ImportRecord] = []
         """Newest first."""
         self.estimate = Estimate()
@@ -68,20 +63,23 @@ class Imports:
             credentials = documents.pop(CREDENTIALS, None)
             for name, document in documents.items():
                 try:
-                    self.records.append(ImportRecord.unpack(document))
+                    if document is not None:
+                        self.records.append(ImportRecord.unpack(document))
                 except ValueError as error:
                     log.error("The saved import %s is ignored, because %s", name, error)
-            self.records.sort(key=lambda each: (each.state is not State.RUNNING, -each.started_ms))
+            self.records.sort(
+                key=lambda each: (each.state is not JobState.RUNNING, -each.started_ms)
+            )
             resumed = None
             for record in self.records:
-                if record.state is not State.RUNNING:
+                if record.state is not JobState.RUNNING:
                     continue
                 if access := _saved_access(credentials, record.id):
                     resumed = record, access
                 else:
                     error_text = "The node stopped, and the source's credentials were not saved."
-                    record.end(State.FAILED, context.storage.clock.now_ms(), error_text)
-                    await self._files.save(record.id, record.pack())
+                    record.end(JobState.FAILED, context.storage.clock.now_ms(), error_text)
+                    await self._save(record)
             if resumed is None:
                 await self._files.remove(CREDENTIALS)
             else:
@@ -127,7 +125,7 @@ class Imports:
         async with self._changing:
             if self._is_stopped:
                 raise NodeStopping
-            if self.records and (running := self.records[0]).state is State.RUNNING:
+            if self.records and (running := self.records[0]).state is JobState.RUNNING:
                 if running.has_settings_of(record):
                     return running
                 raise NotAllowedHere(
@@ -137,7 +135,7 @@ class Imports:
             with _file_errors():
                 while len(self.records) >= RECORDS_MAX:
                     await self._files.remove(self.records.pop().id)
-                await self._files.save(record.id, record.pack())
+                await self._save(record)
                 await self._files.save(CREDENTIALS, {"id": record.id, "access": asdict(access)})
             self.records.insert(0, record)
             log.info(
@@ -147,78 +145,56 @@ class Imports:
             return record
 
     def _launch(self, record: ImportRecord, access: SourceAccess, *, is_resumed: bool) -> None:
-        job = ImportJob(self._context, record, access, PATIENCE, is_resumed=is_resumed)
-        self.estimate, self._is_canceled = Estimate(), False
-        self._copying = asyncio.create_task(job.run())
-        self._task = asyncio.create_task(self._supervise(record, self._copying))
+        estimate, clock = Estimate(), self._context.storage.clock
+        job = Job(
+            f"Import {record.id}",
+            ImportJob(self._context, record, access, is_resumed=is_resumed).run,
+            self._finish,
+            progress=lambda: record.report.sum().progress_text(),
+            sample=lambda: estimate.update(record.report, clock.monotonic_ms()),
+            save=lambda: self._save(record),
+            expected=(TransferError,),
+        )
+        self.estimate, self._job = estimate, self._context.runner.start_job(job)
 
-    async def _supervise(self, record: ImportRecord, copying: asyncio.Task[None]) -> None:
-        async with in_background(self._track(record)):
-            await asyncio.wait([copying])
-        if copying.cancelled() and not self._is_canceled:
-            await self._save(record)
-            return
-        state, message = State.CANCELED, None
-        if not copying.cancelled():
-            error = copying.exception()
-            state = State.FINISHED if error is None else State.FAILED
-            if isinstance(error, TransferError):
-                message = str(error)
-            elif error is not None:
-                log.error("The import failed unexpectedly", exc_info=error)
-                message = f"An internal error occurred ({type(error).__name__}). See the log."
+    async def _finish(self, state: JobState, message: str | None) -> None:
         async with self._changing:
             # Users see the final state only when the credentials are gone.
-            ended = ImportRecord.unpack(record.pack())
+            ended = ImportRecord.unpack(self.records[0].pack())
             ended.end(state, self._context.storage.clock.now_ms(), message)
-            await self._save(ended)
+            counts = ended.report.sum()
+            missing = counts.failed + counts.conflicts
+            log.log(
+                logging.INFO if ended.is_complete else logging.WARNING,
+                "The import from %s has ended (%s): %d copied, %d unchanged, %d not copied. %s",
+                *(ended.url, state, counts.copied, counts.unchanged, missing, message or ""),
+            )
             try:
-                await self._files.remove(CREDENTIALS)
-            except OSError as error:
-                log.error("The source's credentials could not be removed: %s", error)
-            self.records[0] = ended
-        counts = ended.report.sum()
-        log.log(
-            logging.INFO if ended.is_complete else logging.WARNING,
-            "The import from %s has ended (%s): %d copied, %d unchanged, %d not copied. %s",
-            *(ended.url, state, counts.copied, counts.unchanged, counts.failed + counts.conflicts),
-            message or "",
-        )
-
-    async def _track(self, record: ImportRecord) -> None:
-        clock = self._context.storage.clock
-        while True:
-            for _ in range(_SAVE_SECONDS):
-                self.estimate.update(record.report, clock.monotonic_ms())
-                await asyncio.sleep(1)
-            await self._save(record)
+                await self._save(ended)
+            finally:
+                try:
+                    await self._files.remove(CREDENTIALS)
+                except OSError as error:
+                    log.error("The source's credentials could not be removed: %s", error)
+                self.records[0] = ended
 
     async def _save(self, record: ImportRecord) -> None:
-        """An outdated record only makes a restart repeat some work, so errors are just logged."""
-        try:
-            await self._files.save(record.id, record.pack())
-        except OSError as error:
-            log.error("The state of the import could not be saved: %s", error)
+        await self._files.save(record.id, record.pack())
 
     async def cancel(self, import_id: str) -> ImportRecord:
         """Stop an import and return its final record. What it has copied stays."""
-        if self.find(import_id).state is State.RUNNING:
-            self._is_canceled = True
-            await self._interrupt()
+        if self._job is not None and self.find(import_id).state is JobState.RUNNING:
+            self._job.cancel()
+            await self._job.wait()
         return self.find(import_id)
 
     async def stop(self) -> None:
         """Interrupt the running import, so that the next start resumes it."""
         async with self._changing:
             self._is_stopped = True
-        await self._interrupt()
-
-    async def _interrupt(self) -> None:
-        if self._copying is not None and self._task is not None:
-            # A second cancellation would interrupt the cleanup of the first.
-            if not self._copying.cancelling():
-                self._copying.cancel()
-            await asyncio.wait([self._task])
+        if self._job is not None:
+            self._job.interrupt()
+            await self._job.wait()
 
 
 def _saved_access(credentials: Any, import_id: str) -> SourceAccess | None:

@@ -1,6 +1,5 @@
 """Copies buckets of this cluster to other S3 servers on a schedule.
 
-loader       loads the other modules once the node has a mirror
 operations   the admin operations
 service      the mirrors of a node: their files, changes and tasks
 record       a mirror's settings and history, its schedule, and when it is behind

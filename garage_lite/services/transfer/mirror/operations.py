@@ -14,12 +14,12 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
-    from garage_lite.services.transfer.engine.report import Finding
-    from garage_lite.services.transfer.mirror.loader import MirrorLoader
+    from garage_lite.core.workers.runtime.lazy import Lazy
+    from garage_lite.services.transfer.engine.report import KeyMessage
     from garage_lite.services.transfer.mirror.record import Run
-    from garage_lite.services.transfer.mirror.service import Mirror
+    from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
 
-MIRRORS: Final[ServiceKey[MirrorLoader]] = ServiceKey()
+MIRRORS: Final[ServiceKey[Lazy[Mirrors]]] = ServiceKey()
 
 
 def _given(values: dict[str, Any]) -> dict[str, Any]:
@@ -186,7 +186,7 @@ def _state(mirror: Mirror, *, is_due: bool) -> str:
 
 
 def _run(run: Run) -> dict[str, Any]:
-    def shown(each: Finding) -> dict[str, Any]:
+    def shown(each: KeyMessage) -> dict[str, Any]:
         key = each.key.encode("utf-8", "replace").decode()
         return {"key": key, "message": each.message, "count": each.count}
 

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.schedule import Schedule
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.engine.report import Report
 
@@ -14,8 +15,6 @@ INTERVAL_SECONDS: Final = 3600
 INTERVAL_SECONDS_MIN: Final = 10
 SECONDS_MAX: Final = 366 * 86_400
 GRACE_SECONDS_MIN: Final = 3600
-RETRY_SECONDS: Final = 60
-RETRY_SECONDS_MAX: Final = 3600
 FAILED_RUNS_MAX: Final = 4
 """After this many failed runs in a row, a mirror is behind. With retries that takes 7 minutes."""
 CLOCK_MARGIN_MS: Final = 60_000
@@ -100,13 +99,10 @@ class Record:
         if self.settings.paused:
             return None
         last = self.last_run
-        if self.requested or last is None or last.ended_ms > now_ms + CLOCK_MARGIN_MS:
-            return now_ms  # In the last case the clock was set back.
-        due_ms = last.started_ms + 1000 * self.settings.interval_s
-        if self.failed_runs:
-            pause_s = min(RETRY_SECONDS << min(self.failed_runs - 1, 10), RETRY_SECONDS_MAX)
-            due_ms = min(due_ms, last.ended_ms + 1000 * pause_s)
-        return max(due_ms, last.ended_ms + 1000, now_ms)
+        if self.requested or last is None:
+            return now_ms
+        schedule = Schedule(self.settings.interval_s)
+        return schedule.due_ms(now_ms, last.started_ms, last.ended_ms, self.failed_runs)
 
     def lag_s(self, now_ms: int) -> int:
         """Return the age of the copy, or of the mirror if it has no complete copy yet."""

@@ -24,7 +24,7 @@ from garage_lite.services.transfer.engine.interfaces import (
 )
 from garage_lite.services.transfer.engine.merge import Pair, pairs
 from garage_lite.services.transfer.engine.report import FAILURES_MAX, Report
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine.retry import retry
 from garage_lite.services.transfer.mirror.destination import SAME_NAME, RemoteDestination
 from garage_lite.services.transfer.mirror.names import KeyFilter, as_path, folded
 from garage_lite.services.transfer.mirror.record import Run, Settings
@@ -49,14 +49,13 @@ class Review:
         destination: RemoteDestination,
         settings: Settings,
         run: Run,
-        retry: Retrier,
         concurrency: int,
     ) -> None:
         self._source, self._destination, self._settings = source, destination, settings
         self._report: Report = run.report
         self._counts = run.report.counts(settings.name)
         self._started_ms = run.started_ms
-        self._retry, self._concurrency = retry, concurrency
+        self._concurrency = concurrency
         self._unlisted = KeyFilter(str(run.started_ms).encode())
         """The folded names and the sizes of the copies that are not listed under their keys."""
         self._has_unlisted = self._has_extra = self._has_undecided = False
@@ -110,7 +109,7 @@ class Review:
 
     async def _check_copy(self, entry: Entry) -> int | None:
         """Return the size of what the server has for a key, and report it if it is not the copy."""
-        size, is_copy = await self._retry(partial(self._destination.compare, entry))
+        size, is_copy = await retry(self._report, partial(self._destination.compare, entry))
         if size is not None and not is_copy and entry.mtime_ms < self._started_ms:
             failures = self._report.failures
             if len(failures) < FAILURES_MAX and all(each.key != entry.key for each in failures):
@@ -147,7 +146,7 @@ class Review:
     async def _delete(self, found: Entry) -> None:
         key = found.key
         try:
-            if await self._retry(partial(self._source.lookup, key)):
+            if await retry(self._report, partial(self._source.lookup, key)):
                 return
         except (ObjectError, TemporaryError) as error:
             raise FatalError(str(error)) from error
@@ -156,10 +155,12 @@ class Review:
             raise FatalError(doubt)
         try:
             # The request might reach the object with the plain name instead.
-            if as_path(key) != key and not await self._retry(partial(self._is_reached, found)):
+            if as_path(key) != key and not await retry(
+                self._report, partial(self._is_reached, found)
+            ):
                 self._report.add_note(self._settings.name, key, _KEPT)
                 return
-            await self._retry(partial(self._destination.delete, key))
+            await retry(self._report, partial(self._destination.delete, key))
             self._counts.deleted += 1
         except ObjectError as error:
             self._counts.failed += 1

@@ -1,4 +1,4 @@
-"""The mirrors of one node. Each has a file, and a task that runs it whenever it is due."""
+"""The mirrors of one node. Each has a file, and a scheduler that runs it whenever it is due."""
 
 from __future__ import annotations
 
@@ -16,15 +16,16 @@ from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.ports import Files
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.tasks import cancel_and_wait, in_background
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.errors import RemoteError
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.services.transfer.engine.interfaces import TransferError
-from garage_lite.services.transfer.engine.report import Estimate, Report
-from garage_lite.services.transfer.engine.retry import Retrier
+from garage_lite.services.transfer.engine.report import Estimate
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
-from garage_lite.services.transfer.engine.state import JobFiles
 from garage_lite.services.transfer.mirror.bandwidth import Limit, Pacer
 from garage_lite.services.transfer.mirror.checks import check_writing, prepare_bucket, refuse_wiping
 from garage_lite.services.transfer.mirror.destination import RemoteDestination, RestoreCheck
@@ -42,7 +43,6 @@ CONCURRENCY: Final = 8
 CHECK_SECONDS: Final = 40.0
 """Time for testing a destination. It is shorter than the command line's timeout."""
 CLEANUP_SECONDS: Final = 10.0
-CLOCK_POLL_SECONDS: Final = 60.0
 RUN_BACKOFF: Final = Backoff(attempts=5)
 CHECK_BACKOFF: Final = Backoff(attempts=3)
 _DAMAGED: Final = "Its file is damaged. Remove the mirror and add it again."
@@ -52,6 +52,7 @@ _DAMAGED: Final = "Its file is damaged. Remove the mirror and add it again."
 class MirrorServices:
     """What mirrors need from their node."""
 
+    runner: WorkerRunner
     files: Files
     directory: str
     storage: Storage
@@ -70,15 +71,19 @@ class MirrorServices:
 class Mirror:
     """A mirror's saved record and its current activity."""
 
+    scheduler: Scheduler
+
     def __init__(self, record: Record) -> None:
         self.record = record
         self.run: Run | None = None
         """The run in progress."""
         self.estimate = Estimate()
-        self.task: asyncio.Task[None] | None = None
-        self.wake = asyncio.Event()
         self.run_again = False
-        """Whether a run was requested while one was in progress."""
+        """Whether a run was requested since the last one started."""
+
+    async def stop(self) -> None:
+        await self.scheduler.stop()
+        self.run = None
 
 
 class Mirrors:
@@ -97,28 +102,34 @@ class Mirrors:
     def now_ms(self) -> int:
         return self._clock.now_ms()
 
-    async def start(self) -> None:
-        files, directory = self._services.files, self._services.directory
+    async def start(self) -> Mirrors:
         try:
             documents = await self._files.load()
-            exists = await asyncio.to_thread(files.exists, directory)
-            names = await asyncio.to_thread(files.names, directory) if exists else []
         except OSError as error:
+            directory = self._services.directory
             raise StorageFailed(f"{directory} cannot be read: {error.strerror}.") from error
-        for name in (each.removesuffix(".json") for each in names if each.endswith(".json")):
+        for name, document in documents.items():
             try:
-                self.by_name[name] = Mirror(Record.unpack(documents[name]))
+                self._launch(name, Record.unpack(document))
             except (LookupError, TypeError, AttributeError, InvalidArgument):
                 log.error("Mirror %s cannot run. %s", name, _DAMAGED)
                 self.damaged.add(name)
-        for mirror in self.by_name.values():
-            self._launch(mirror)
+        return self
 
     async def stop(self) -> None:
-        await cancel_and_wait(*(mirror.task for mirror in self.by_name.values()))
+        await asyncio.gather(*(mirror.stop() for mirror in self.by_name.values()))
         await self._files.flush()
 
+    def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]:
+        """Return each mirror's last success in seconds since 1970, its lag and its failed runs."""
+        records = {name: each.record for name, each in self.by_name.items()}
+        return {
+            name: ((each.good_ms or 0) // 1000, each.lag_s(now_ms), each.failed_runs)
+            for name, each in records.items()
+        }
+
     def behind(self) -> list[tuple[str, str]]:
+        """Return the name of each mirror that is behind, and the reason."""
         found = dict.fromkeys(self.damaged, _DAMAGED)
         for name, mirror in self.by_name.items():
             if mirror.record.is_behind(self.now_ms()):
@@ -152,11 +163,9 @@ class Mirrors:
                         " prefix."
                     )
             await self._check(settings, is_new=True)
-            mirror = Mirror(Record(settings, self.now_ms()))
-            await self._save(mirror.record)
-            self.by_name[settings.name] = mirror
-            self._launch(mirror)
-            return mirror
+            record = Record(settings, self.now_ms())
+            await self._save(record)
+            return self._launch(settings.name, record)
 
     async def update(
         self, name: str, changes: Mapping[str, Any], endpoint_changes: Mapping[str, str]
@@ -175,7 +184,7 @@ class Mirrors:
             before = record.requested, record.since_ms
             try:
                 if restart:
-                    await cancel_and_wait(mirror.task)
+                    await mirror.stop()
                 record.settings, record.requested = new, record.requested or restart
                 if old.paused and not new.paused:
                     record.since_ms = self.now_ms()
@@ -184,9 +193,9 @@ class Mirrors:
                 record.settings, (record.requested, record.since_ms) = old, before
                 raise
             finally:
-                mirror.wake.set()
+                mirror.scheduler.wake()
                 if restart:
-                    self._launch(mirror)
+                    mirror.scheduler.start()
             return mirror
 
     def run_now(self, name: str) -> Mirror:
@@ -194,8 +203,8 @@ class Mirrors:
         mirror = self.named(name)
         if mirror.record.settings.paused:
             raise InvalidArgument(f"The mirror {name!r} is paused. Resume it first.")
-        mirror.record.requested, mirror.run_again = True, mirror.run is not None
-        mirror.wake.set()
+        mirror.record.requested = mirror.run_again = True
+        mirror.scheduler.wake()
         return mirror
 
     async def remove(self, name: str) -> list[str]:
@@ -204,12 +213,12 @@ class Mirrors:
             mirror = None if name in self.damaged else self.named(name)
             try:
                 if mirror is not None:
-                    await cancel_and_wait(mirror.task)
+                    await mirror.stop()
                     await self._abort_uploads(mirror.record)
                 await self._files.remove(name)
             except BaseException as error:
                 if mirror is not None:
-                    self._launch(mirror)
+                    mirror.scheduler.start()
                 if isinstance(error, OSError):
                     raise StorageFailed(f"Removing the mirror failed: {error.strerror}.") from error
                 raise
@@ -251,39 +260,43 @@ class Mirrors:
 
     # --- runs
 
-    def _launch(self, mirror: Mirror) -> None:
-        mirror.task = asyncio.create_task(self._keep_running(mirror))
+    def _launch(self, name: str, record: Record) -> Mirror:
+        mirror = self.by_name[name] = Mirror(record)
+        mirror.scheduler = Scheduler(self._services.runner, partial(self._next_job, mirror))
+        mirror.scheduler.start()
+        return mirror
 
-    async def _keep_running(self, mirror: Mirror) -> None:
-        while True:
-            mirror.wake.clear()
+    async def _next_job(self, mirror: Mirror, now_ms: int | None) -> Job | float:
+        if now_ms is None and mirror.record.requested:
             now_ms = self.now_ms()
-            due_ms = mirror.record.next_run_ms(now_ms)
-            if due_ms is None:
-                await mirror.wake.wait()
-            elif due_ms > now_ms:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(min((due_ms - now_ms) / 1000, CLOCK_POLL_SECONDS)):
-                        await mirror.wake.wait()
-            else:
-                async with self._slots:
-                    await self._run_once(mirror)
+        if now_ms is None or (due_ms := mirror.record.next_run_ms(now_ms)) is None:
+            return POLL_SECONDS
+        if due_ms > now_ms:
+            return (due_ms - now_ms) / 1000
+
+        def sample() -> None:
+            if mirror.run is not None:
+                mirror.estimate.update(mirror.run.report, self._clock.monotonic_ms())
+
+        return Job(
+            f"Mirror {mirror.record.settings.name}",
+            partial(self._run_once, mirror),
+            partial(self._finish, mirror),
+            progress=lambda: mirror.run.report.sum().progress_text() if mirror.run else "waiting",
+            sample=sample,
+            expected=(TransferError,),
+        )
 
     async def _run_once(self, mirror: Mirror) -> None:
-        """Run and record the outcome. A run that is interrupted is still due after a restart."""
-        record, name = mirror.record, mirror.record.settings.name
-        run = mirror.run = Run(self.now_ms())
-        mirror.estimate, mirror.run_again = Estimate(), False
-        try:
-            async with in_background(self._estimate(mirror.estimate, run.report)):
-                await self._copy(record, run)
-        except (TransferError, GarageLiteError) as error:
-            run.error = str(error)
-        except Exception as error:
-            log.exception("Mirror %s failed", name)
-            run.error = f"An internal error occurred ({type(error).__name__}). See the node's log."
-        finally:
-            mirror.run = None
+        """A run that is interrupted is still due after a restart."""
+        async with self._slots:
+            mirror.run, mirror.estimate, mirror.run_again = Run(self.now_ms()), Estimate(), False
+            await self._copy(mirror.record, mirror.run)
+
+    async def _finish(self, mirror: Mirror, _: JobState, error: str | None) -> None:
+        record, name, run = mirror.record, mirror.record.settings.name, mirror.run
+        assert run is not None
+        mirror.run, run.error = None, error
         counts = run.report.sum()
         if run.error is not None and record.settings.delete and not counts.deleted:
             run.error += " Nothing was deleted at the destination."
@@ -293,15 +306,7 @@ class Mirrors:
             log.warning("Mirror %s failed: %s", name, run.error)
         elif counts.copied or counts.deleted:
             log.info("Mirror %s copied %d and deleted %d", name, counts.copied, counts.deleted)
-        try:
-            await self._save(record)
-        except StorageFailed as error:
-            log.error("Mirror %s: %s", name, error.message)
-
-    async def _estimate(self, estimate: Estimate, report: Report) -> None:
-        while True:
-            estimate.update(report, self._clock.monotonic_ms())
-            await asyncio.sleep(1)
+        await self._save(record)
 
     async def _copy(self, record: Record, run: Run) -> None:
         services, settings, report = self._services, record.settings, run.report
@@ -317,11 +322,10 @@ class Mirrors:
                 client, record, uploads, pacer, services.doubt, services.restore
             )
             options = RunOptions(CONCURRENCY, destination.note_extra if settings.delete else None)
-            retry = Retrier(report)
-            await copy_bucket(source, destination, report, settings.name, options, retry)
+            await copy_bucket(source, destination, report, settings.name, options)
             await uploads.abort_all()
             if destination.needs_review:
-                await Review(source, destination, settings, run, retry, CONCURRENCY).run()
+                await Review(source, destination, settings, run, CONCURRENCY).run()
         counts = report.sum()
         if settings.delete and not counts.failed and not counts.conflicts:
             await services.restore.settle(settings)

@@ -20,14 +20,14 @@ _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 def public_s3_url(context: AdminContext) -> str | None:
     """Return `public_endpoint`, or else the proxy's address, or else the domain's if it works."""
-    own = None if context.https is None else context.https.s3_url()
+    own = None if context.domain is None else context.domain.s3_url()
     proxy: str | None = context.catalog.setting(PROXY_SETTING)
     return context.facts.s3_endpoint or proxy or own
 
 
 def public_site_url(context: AdminContext, alias: str) -> str | None:
     """Return the address of a website bucket under this node's domain, if it works."""
-    return None if context.https is None else context.https.site_url(alias)
+    return None if context.domain is None else context.domain.site_url(alias)
 
 
 @reads("GetPublicAddresses", refresh=False)

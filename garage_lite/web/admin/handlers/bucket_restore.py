@@ -8,7 +8,7 @@ from typing import Any
 
 from garage_lite.core.store.purge_plan import PurgeScope
 from garage_lite.core.store.restore_plan import RestorePoint
-from garage_lite.core.workers.bucket_jobs import BucketJob, J, KeyTally
+from garage_lite.core.workers.bucket_jobs import BucketReport, KeyTally
 from garage_lite.core.workers.bucket_purge import PurgeJob
 from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.web.admin.handlers.buckets import existing_bucket
@@ -29,19 +29,19 @@ async def restore_bucket(context: AdminContext, fields: AdminFields) -> Any:
     prefix, confirm = fields.optional_text("prefix") or "", fields.flag("confirm")
     fields.end()
     point = RestorePoint(prefix.encode(), parse_date_ms(to))
-    jobs, latest = context.bucket_jobs, existing_bucket(context, bucket)
+    jobs, latest = await context.bucket_jobs.get(), existing_bucket(context, bucket)
     return _restore_json(jobs.start(RestoreJob(jobs.services, latest, point, preview=not confirm)))
 
 
 @reads("ListBucketRestores", "bucketId")
 async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
-    return [_restore_json(job) for job in _jobs(context, fields, RestoreJob)]
+    return [_restore_json(job) for job in await _reports(context, fields, RestoreJob.kind)]
 
 
 @changes("CancelBucketRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
-    return _restore_json(_cancel(context, fields, RestoreJob, missing))
+    return _restore_json(await _cancel(context, fields, RestoreJob.kind, missing))
 
 
 @reads("PreviewBucketPurge", post=Body.WHOLE)
@@ -57,13 +57,13 @@ async def purge_writes(context: AdminContext, fields: AdminFields) -> Any:
 
 @reads("ListBucketPurges", "bucketId")
 async def list_purges(context: AdminContext, fields: AdminFields) -> Any:
-    return [_purge_json(context, job) for job in _jobs(context, fields, PurgeJob)]
+    return [_purge_json(context, job) for job in await _reports(context, fields, PurgeJob.kind)]
 
 
 @changes("CancelBucketPurge", password=False)
 async def cancel_purge(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no purge of this bucket with that id."
-    return _purge_json(context, _cancel(context, fields, PurgeJob, missing))
+    return _purge_json(context, await _cancel(context, fields, PurgeJob.kind, missing))
 
 
 async def _start_purge(context: AdminContext, fields: AdminFields, *, preview: bool) -> Any:
@@ -73,7 +73,7 @@ async def _start_purge(context: AdminContext, fields: AdminFields, *, preview: b
     fields.end()
     if all_keys == bool(writer) and (all_keys or not preview):
         raise bad_request("Give either an access key or all keys.")
-    jobs, latest = context.bucket_jobs, existing_bucket(context, bucket)
+    jobs, latest = await context.bucket_jobs.get(), existing_bucket(context, bucket)
     if writer and context.catalog.key(writer) is None:
         _refuse_key_name(context, writer)
     scope = PurgeScope(after, None if before is None else parse_date_ms(before), writer or None)
@@ -89,70 +89,61 @@ def _refuse_key_name(context: AdminContext, text: str) -> None:
             )
 
 
-def _jobs(context: AdminContext, fields: AdminFields, kind: type[J]) -> list[J]:
+async def _reports(context: AdminContext, fields: AdminFields, kind: str) -> list[BucketReport]:
     bucket = fields.text("bucketId")
     fields.end()
-    return context.bucket_jobs.of(existing_bucket(context, bucket).id, kind)
+    return (await context.bucket_jobs.get()).of(existing_bucket(context, bucket).id, kind)
 
 
-def _cancel(context: AdminContext, fields: AdminFields, kind: type[J], missing: str) -> J:
+async def _cancel(
+    context: AdminContext, fields: AdminFields, kind: str, missing: str
+) -> BucketReport:
     wanted = fields.text("id")
-    for job in _jobs(context, fields, kind):
+    for job in await _reports(context, fields, kind):
         if job.id == wanted:
-            job.cancel()
+            (await context.bucket_jobs.get()).cancel(job)
             return job
     raise bad_request(missing)
 
 
-def _job_json(job: BucketJob) -> dict[str, Any]:
+def _job_json(job: BucketReport) -> dict[str, Any]:
     return {
         "id": job.id,
-        "bucketId": job.bucket.hex(),
+        "bucketId": job.bucket_id,
         "preview": job.is_preview,
         "startedAt": format_date(job.started_ms),
         "state": job.state.value,
         "error": job.error,
         "examined": job.examined,
         "failed": job.failed,
-        "failures": [{"key": _text(key), "reason": why} for key, why in sorted(job.failures)],
-    }
-
-
-def _restore_json(job: RestoreJob) -> dict[str, Any]:
-    return _job_json(job) | {
-        "prefix": _text(job.point.prefix),
-        "to": format_date(job.point.to_ms),
+        "failures": [{"key": key, "reason": why} for key, why in sorted(job.failures)],
         "warnings": [warning._asdict() for warning in job.warnings],
-        "unchanged": job.unchanged,
-        "restored": _tally_json(job.restored),
-        "deleted": _tally_json(job.deleted),
+        **{
+            action: {"objects": each.count, "bytes": each.size, "examples": sorted(each.examples)}
+            for action, each in job.tallies.items()
+        },
     }
 
 
-def _purge_json(context: AdminContext, job: PurgeJob) -> dict[str, Any]:
+def _restore_json(job: BucketReport) -> dict[str, Any]:
+    return _job_json(job) | {
+        "prefix": job.request["prefix"],
+        "to": format_date(job.request["to_ms"]),
+        "unchanged": job.unchanged,
+    }
+
+
+def _purge_json(context: AdminContext, job: BucketReport) -> dict[str, Any]:
     def writer_json(writer: str | None, tally: KeyTally) -> dict[str, Any]:
         key = context.catalog.key(writer) if writer else None
         name = None if key is None else key.name.value
         return {"accessKeyId": writer, "name": name, "writes": tally.count, "bytes": tally.size}
 
-    after_ms, before_ms, writer = job.scope
+    after_ms, before_ms, writer = PurgeScope(**job.request)
     by_count = sorted(job.writers.items(), key=lambda item: -item[1].count)
     return _job_json(job) | {
         "after": format_date(after_ms),
         "before": None if before_ms is None else format_date(before_ms),
         "accessKeyId": writer,
-        "warnings": [warning._asdict() for warning in job.warnings],
-        "versions": _tally_json(job.versions),
-        "deleteMarkers": _tally_json(job.markers),
-        "uploads": _tally_json(job.uploads),
-        "writers": [writer_json(*item) for item in by_count],
+        "writers": [writer_json(each or None, tally) for each, tally in by_count],
     }
-
-
-def _tally_json(tally: KeyTally) -> dict[str, Any]:
-    examples = [_text(key) for key in sorted(tally.examples)]
-    return {"objects": tally.count, "bytes": tally.size, "examples": examples}
-
-
-def _text(key: bytes) -> str:
-    return key.decode(errors="replace")

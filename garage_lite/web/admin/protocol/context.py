@@ -27,6 +27,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.workers.bucket_jobs import BucketJobs
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import AdminOperation
@@ -105,7 +106,8 @@ class Backups(Protocol):
 
 
 class Domain(Protocol):
-    """What the console and the health check use of `services/certificates/feature.py`."""
+    """What the console and the health check use of `services/certificates/service.py`. It returns
+    an address only while the port is open and a valid certificate covers the name."""
 
     def s3_url(self) -> str | None: ...
 
@@ -113,13 +115,13 @@ class Domain(Protocol):
 
     def console_url(self) -> str | None: ...
 
-    def websites(self) -> list[dict[str, str | None]] | None: ...
+    def public_websites(self) -> list[dict[str, str | None]] | None: ...
 
     def problems(self) -> tuple[tuple[str, str], ...]: ...
 
 
 class MirrorStates(Protocol):
-    """What the health check and the metrics use of `services/transfer/mirror/loader.py`."""
+    """What the health check and the metrics use of `services/transfer/mirror/service.py`."""
 
     def behind(self) -> list[tuple[str, str]]: ...
 
@@ -154,7 +156,7 @@ class AdminContext(StoreContext):
     """Returns the space on the metadata file system. The call is fast."""
     workers: Workers
     """The background workers, with their queues and variables."""
-    bucket_jobs: BucketJobs
+    bucket_jobs: Lazy[BucketJobs]
     cluster: Cluster
     access: TokenAuthorizer
     """Authorizes HTTP requests."""
@@ -173,10 +175,21 @@ class AdminContext(StoreContext):
     config_text: Callable[[], str] = str
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
-    https: Domain | None = None
+    https: Lazy[Domain] | None = None
     """None if the node does not run as a process, as are `backups` and `mirrors`."""
     backups: Backups | None = None
-    mirrors: MirrorStates | None = None
+    mirrors: Lazy[MirrorStates] | None = None
+
+    @property
+    def domain(self) -> Domain | None:
+        """None unless a domain was ever set, or the owner has begun to set one."""
+        return None if self.https is None else self.https.loaded
+
+    def mirrors_behind(self) -> list[tuple[str, str]]:
+        """Return the name of each mirror that is behind, or "*" for all, and the reason."""
+        if self.mirrors and self.mirrors.error:
+            return [("*", self.mirrors.error)]
+        return self.mirrors.loaded.behind() if self.mirrors and self.mirrors.loaded else []
 
     @property
     def up(self) -> frozenset[NodeId]:

@@ -43,8 +43,8 @@ async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     `public` lists the websites under the owner's domain, or is null if no domain is set. The `url`
     of a website is null until it works.
     """
-    facts, https = ctx.node.admin.facts, ctx.node.admin.https
-    public = None if https is None else https.websites()
+    facts, https = ctx.node.admin.facts, ctx.node.admin.domain
+    public = None if https is None else https.public_websites()
     here = None
     if facts.site_port is not None:
         here = _url_on_request_host(ctx, facts.site_port, facts.site_secure)

@@ -7,8 +7,9 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
-from garage_lite.web.console.state.machine import JobState, Machine
+from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE, WizardEvent
@@ -36,7 +37,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 def _has_job(machine: Machine) -> bool:
     """Return whether a repair or move is running, or its outcome has not been shown yet."""
     job = machine.jobs.job
-    return job is not None and job.state is not JobState.REQUESTED and not job.is_seen
+    return job is not None and job.state is not JobState.WAITING and not job.is_seen
 
 
 def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from enum import Enum
 from typing import Protocol
 
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
+from garage_lite.core.workers.runtime.job import JobState
 
 GIB = 2**30
 
@@ -146,12 +146,6 @@ class MachineSettings(Protocol):
         ...
 
 
-class JobState(Enum):
-    REQUESTED = "requested"
-    RUNNING = "running"
-    ENDED = "ended"
-
-
 @dataclass(slots=True)
 class OfflineJob:
     """A job that needs a stopped node."""
@@ -160,7 +154,7 @@ class OfflineJob:
     """Either "repair" or "move"."""
     target: str = ""
     """The directory that a move fills."""
-    state: JobState = JobState.REQUESTED
+    state: JobState = JobState.WAITING
     percent: int = 0
     failure: str = ""
     results: list[str] = field(default_factory=list)

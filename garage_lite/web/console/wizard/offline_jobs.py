@@ -12,11 +12,12 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.handlers.login import require_password
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import JobState, Machine, OfflineJob
+from garage_lite.web.console.state.machine import Machine, OfflineJob
 from garage_lite.web.console.state.page import (
     button,
     disk_error_text,
@@ -126,12 +127,12 @@ async def show_job(ctx: RequestContext) -> web.StreamResponse:
     machine, t = ctx.console.machine, ctx.t
     if machine is None or (job := machine.jobs.job) is None:
         return see_other("/")
-    if job.state is JobState.ENDED:
-        body, job.is_seen = _result(ctx, job), True
-    elif job.state is JobState.REQUESTED:
+    if job.state is JobState.WAITING:
         body = f'{notice(t("job.waiting"))}<p><a href="{PAGE}">{escape(t("job.show"))}</a></p>'
-    else:
+    elif job.state is JobState.RUNNING:
         body = _progress(ctx, job)
+    else:
+        body, job.is_seen = _result(ctx, job), True
     response = document(ctx, t(f"job.{job.kind}"), body, back=PAGE)
     if job.state is JobState.RUNNING:
         response.headers["Refresh"] = str(_REFRESH_SECONDS)

@@ -166,7 +166,7 @@ def test_a_pack_that_keeps_failing_is_tried_ever_more_rarely():
             return 0
 
         node.disk.fail_if(fault)
-        runner = WorkerRunner(node.clock)
+        runner = WorkerRunner(node.clock, lambda: True)
         runner.add(worker)
         runner.start()
         await asyncio.sleep(3600)

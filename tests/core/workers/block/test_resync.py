@@ -415,7 +415,7 @@ def test_workers_above_the_count_rest_and_the_others_pace_themselves() -> None:
 def test_the_runner_wakes_for_what_falls_due() -> None:
     async def scenario() -> None:
         node = await Node.open()
-        runner = WorkerRunner(node.clock)
+        runner = WorkerRunner(node.clock, lambda: True)
         for number in (1, 2, 3):
             runner.add(ResyncWorker(node.queue, number, node.variables))
         await node.variables.set(RESYNC_WORKER_COUNT, "2")

@@ -334,7 +334,7 @@ def test_in_the_runner_a_command_starts_it_at_once() -> None:
     async def scenario() -> None:
         node = await filled()
         scrub = scrub_of(node)
-        runner = WorkerRunner(node.clock)
+        runner = WorkerRunner(node.clock, lambda: True)
         runner.add(scrub)
         runner.start()
         await asyncio.sleep(1)

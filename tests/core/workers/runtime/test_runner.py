@@ -54,7 +54,7 @@ def test_steps_follow_each_other_with_their_rests() -> None:
         worker = Scripted(
             BUSY, StepResult(WorkerState.THROTTLED, 2_000_000), BUSY, IDLE, BUSY, DONE, BUSY
         )
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         assert runner.add(worker) == 1
         runner.start()
         await asyncio.sleep(1)
@@ -78,7 +78,7 @@ def test_errors_are_counted_shown_and_slow_the_worker_down() -> None:
     async def scenario() -> None:
         errors = [StorageFailed("the disk says no"), ValueError("a bug"), StorageFailed("again")]
         worker = Scripted(*errors, BUSY, StorageFailed("later"))
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         runner.add(worker)
         runner.start()
         await asyncio.sleep(3)
@@ -99,7 +99,7 @@ def test_errors_are_counted_shown_and_slow_the_worker_down() -> None:
 def test_pauses_after_errors_end_at_about_a_minute() -> None:
     async def scenario() -> None:
         worker = Scripted(*(StorageFailed("no") for _ in range(40)))
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         runner.add(worker)
         runner.start()
         await asyncio.sleep(1500)
@@ -119,7 +119,7 @@ def test_an_error_while_waiting_is_an_error_too() -> None:
 
     async def scenario() -> None:
         worker = Impatient(IDLE)
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         runner.add(worker)
         runner.start()
         await asyncio.sleep(5)
@@ -137,7 +137,7 @@ def test_a_stop_lets_steps_end_and_waits_for_nothing_else() -> None:
         working.seconds = 3
         resting = Scripted(StepResult(WorkerState.THROTTLED, 10**9))
         idle = Scripted()
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         for worker in (working, resting, idle):
             runner.add(worker)
         runner.start()
@@ -156,7 +156,7 @@ def test_a_step_that_takes_too_long_is_cut_off() -> None:
     async def scenario() -> None:
         slow = Scripted(BUSY)
         slow.seconds = 10**6
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         runner.start()
         runner.add(slow)
         await asyncio.sleep(1)
@@ -169,12 +169,12 @@ def test_a_step_that_takes_too_long_is_cut_off() -> None:
 
 
 def test_a_runner_without_workers_stops() -> None:
-    run(WorkerRunner(SimClock()).stop())
+    run(WorkerRunner(SimClock(), lambda: True).stop())
 
 
 def test_those_that_ended_are_shown_for_a_while() -> None:
     async def scenario() -> None:
-        runner = WorkerRunner(SimClock())
+        runner = WorkerRunner(SimClock(), lambda: True)
         runner.start()
         lasting = runner.add(Scripted())
         for _ in range(DONE_MAX + 10):

@@ -235,7 +235,7 @@ async def test_an_error_ends_no_worker(tmp_path: Path, monkeypatch: pytest.Monke
         await write(*args, **more)
 
     monkeypatch.setattr(world.tables, "write", refused_once)
-    runner = WorkerRunner(world.clock)
+    runner = WorkerRunner(world.clock, lambda: True)
     runner.add(CascadeWorker(world.tables, BlockLeases(), world.clock))
     runner.start()
     cascades = bytes((Table.CASCADE,)), bytes((Table.CASCADE + 1,))

@@ -30,9 +30,14 @@ class JobFiles:
         self._lock = asyncio.Lock()
 
     async def load(self) -> dict[str, Any]:
-        """Return the documents by name. A file that is not JSON is logged and left out."""
+        """Return the documents by name. A file that is not JSON is logged, and is None here."""
         async with self._lock:
             return await asyncio.to_thread(self._load)
+
+    async def read(self, name: str) -> Any:
+        """Return one document, or None if there is none. Raises ValueError if it is not JSON."""
+        async with self._lock:
+            return await asyncio.to_thread(self._read, name + _SUFFIX)
 
     async def save(self, name: str, document: Any) -> None:
         """Replace a job's file. It is durable on return."""
@@ -63,12 +68,16 @@ class JobFiles:
             if name.endswith(_SUFFIX + ".new"):
                 self._files.remove(path)
             elif name.endswith(_SUFFIX):
-                content = read_whole(self._files, path, _FILE_BYTES_MAX) or b""
                 try:
-                    documents[name.removesuffix(_SUFFIX)] = json.loads(content)
+                    documents[name.removesuffix(_SUFFIX)] = self._read(name)
                 except ValueError:
                     log.error("%s is damaged and is ignored", path)
+                    documents[name.removesuffix(_SUFFIX)] = None
         return documents
+
+    def _read(self, name: str) -> Any:
+        content = read_whole(self._files, f"{self._directory}/{name}", _FILE_BYTES_MAX)
+        return None if content is None else json.loads(content)
 
     def _write(self, name: str, content: bytes) -> None:
         if not self._files.exists(self._directory):
