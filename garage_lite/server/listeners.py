@@ -135,9 +135,7 @@ async def open_listeners(
         if admin.port_mapper is not None:
             admin.port_mapper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_mapper.stop)
-        watcher = HealthMonitor(admin)
-        watcher.start()
-        stop.push_async_callback(watcher.stop)
+        await stop.enter_async_context(in_background(HealthMonitor(admin).run()))
         yield
 
 

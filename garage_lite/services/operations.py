@@ -10,7 +10,6 @@ from garage_lite.web.admin.protocol.operation import AdminOperation
 _MODULES: Final = (
     "services.alerts.operations",
     "services.backup.operations",
-    "services.certificates.check_operations",
     "services.certificates.operations",
     "services.notifications.rules",
     "services.notifications.targets",

@@ -118,11 +118,9 @@ class Machine(SimNode):
             self.admin = replace(admin_context(node, _NO_MESH), mesh=None, backups=self.backups)
             node.workers.check_presence()
             monitor = HealthMonitor(self.admin)
-            monitor.start()
-            async with in_background(self.backups.run_schedule()):
+            async with in_background(monitor.run()), in_background(self.backups.run_schedule()):
                 ready.set_result((node, peers))
                 await self._stopping.wait()
-            await monitor.stop()
 
     async def try_start(self) -> str:
         """Start the node, and return its error message if it refuses."""

@@ -3,16 +3,14 @@ same loop removes expired share links."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from contextlib import suppress
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import HealthEvent, new_events, still_open
 from garage_lite.core.store.share_links import ShareLinks
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.services.alerts.operations import CHANNELS, language, send
 from garage_lite.services.alerts.outbox import Outbox
 from garage_lite.services.alerts.webhook import MessageRejected, NotSent, PartlySent
@@ -37,20 +35,12 @@ class HealthMonitor:
         self._interval_seconds = interval_seconds
         self._log = EventLog(context.settings, context.facts.node.hex())
         self._outboxes = {channel: Outbox() for channel in CHANNELS}
-        self._task: asyncio.Task[None] | None = None
 
-    def start(self) -> None:
-        self._task = asyncio.create_task(self._run())
-
-    async def stop(self) -> None:
-        await cancel_and_wait(self._task)
-
-    async def _run(self) -> None:
+    async def run(self) -> None:
+        """Check until cancelled."""
         losses_changed = self._context.workers.losses.tracker.changed
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_seconds):
-                    await losses_changed.wait()
+            await wait_for_event(losses_changed, self._interval_seconds)
             losses_changed.clear()
             try:
                 await self.check()

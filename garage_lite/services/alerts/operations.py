@@ -33,7 +33,6 @@ _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 @reads("GetAlertSettings", refresh=False)
 async def get_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     return _settings_json(context)
 
 
@@ -64,7 +63,6 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
 @changes("SendTestAlert", body=Body.NONE, password=False, refresh=False)
 async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
-    fields.end()
     message = sample_message(language(context), cluster_name(context), context.facts.hostname)
     stored, results = context.catalog.setting(ALERTS) or {}, []
     for channel in filter(stored.get, CHANNELS):

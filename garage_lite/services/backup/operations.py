@@ -15,7 +15,6 @@ BACKUPS: Final[ServiceKey[BackupService]] = ServiceKey()
 
 @reads("GetBackupStatus", refresh=False)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     return _status(context)
 
 
@@ -36,14 +35,12 @@ async def set_schedule(context: AdminContext, fields: AdminFields) -> Any:
 
 @changes("StartBackup", body=Body.NONE, password=False, refresh=False)
 async def start(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     context.services.require(BACKUPS).run_now()
     return _status(context)
 
 
 @changes("VerifyBackup", body=Body.NONE, password=False, refresh=False)
 async def verify(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     context.services.require(BACKUPS).verify_now()
     return _status(context)
 

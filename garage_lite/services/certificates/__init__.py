@@ -2,8 +2,7 @@
 
 Only the operations are imported by a node that has no domain.
 
-    operations    the admin operations on the settings and the status
-    check_operations  those that test a domain and open the router's ports
+    operations    the admin operations
     settings      the saved settings and their validation
     providers     the DNS providers for DNS-01, and the variables that each accepts
     names         which host name serves what, and which certificates are needed

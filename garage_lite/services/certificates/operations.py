@@ -1,4 +1,4 @@
-"""Operations on this node's HTTPS settings. None of them returns a DNS credential or a key."""
+"""Operations on this node's domain and HTTPS. None of them returns a DNS credential or a key."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import Malformed
+from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.i18n import translate
 
 if TYPE_CHECKING:
+    from garage_lite.services.certificates.diagnosis import Finding, Observations
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.certificates.settings import HttpsSettings
 
@@ -33,14 +36,13 @@ _FLAGS: Final = {
 }
 
 
-async def load_service(context: AdminContext) -> HttpsService:
+async def _service(context: AdminContext) -> HttpsService:
     return await asyncio.shield(context.services.require(HTTPS).get())
 
 
 @reads("GetHttpsStatus")
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
-    return await _status(context, await load_service(context))
+    return await _status(context, await _service(context))
 
 
 @changes("SetHttpsSettings", password=False)
@@ -57,7 +59,7 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
         if not all(isinstance(name, str) for name in credentials):
             raise Malformed("the names in dnsCredentials must be strings")
         changes["dns_credentials"] = {name: values.text(name) for name in credentials}
-    service = await load_service(context)
+    service = await _service(context)
     # A caller that disconnects must not leave a change half done.
     await asyncio.shield(service.change(lambda old: _changed(old, changes)))
     return await _status(context, service)
@@ -77,8 +79,7 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
 
 @changes("DeleteHttpsSettings", body=Body.NONE, password=False, refresh=False)
 async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
-    service = await load_service(context)
+    service = await _service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
@@ -88,7 +89,7 @@ async def renew(context: AdminContext, fields: AdminFields) -> Any:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
     force = fields.flag("force")
     fields.end()
-    service = await load_service(context)
+    service = await _service(context)
     await asyncio.shield(service.retry(force=force))
     return await _status(context, service)
 
@@ -136,3 +137,89 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
             for code, provider in PROVIDERS.items()
         ],
     }
+
+
+@reads("CheckDomain", post=Body.WHOLE, refresh=False)
+async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
+    """Check a domain. No setting changes."""
+    from garage_lite.services.certificates.check import observe
+    from garage_lite.services.certificates.diagnosis import (
+        FORWARDING_HELPS,
+        diagnose,
+        records,
+        verdict,
+    )
+    from garage_lite.services.certificates.settings import DNS_01, HTTP_01, parse_domain
+
+    text, challenge = fields.text("domain"), fields.optional_text("challenge") or HTTP_01
+    fields.end()
+    if challenge not in (HTTP_01, DNS_01):
+        raise bad_request(f"`challenge` must be {HTTP_01} or {DNS_01}")
+    # The names below a domain are always served, so `*.example.org` asks for nothing more.
+    scheme, separator, name = text.strip().rpartition("://")
+    domain = parse_domain(scheme + separator + name.removeprefix("*."))
+    service = await _service(context)
+    seen = await observe(
+        service,
+        LocalFiles(),
+        context.storage.entropy,
+        domain,
+        uses_dns_challenge=challenge == DNS_01,
+    )
+    findings = diagnose(seen)
+    return {
+        "domain": domain,
+        "verdict": verdict(findings).value,
+        "findings": [_finding_json(finding, seen) for finding in findings],
+        "records": [record._asdict() for record in records(seen)],
+        "lanAddress": seen.lan_address,
+        "canAskRouter": service.ports.forwarding.is_possible
+        and any(finding.code in FORWARDING_HELPS for finding in findings),
+    }
+
+
+def _finding_json(finding: Finding, seen: Observations) -> dict[str, Any]:
+    message = translate(
+        "en",
+        f"domain.finding_{finding.code}",
+        domain=seen.domain,
+        address=finding.address,
+        expected=finding.expected,
+        ports=", ".join(map(str, finding.ports)),
+        lan=seen.lan_address or translate("en", "domain.this_box"),
+    )
+    return {
+        "code": finding.code,
+        "level": finding.level.value,
+        "message": message,
+        "address": finding.address or None,
+        "expected": finding.expected or None,
+        "ports": list(finding.ports),
+    }
+
+
+@changes("SetRouterWebPorts", password=False, refresh=False)
+async def set_router_web_ports(context: AdminContext, fields: AdminFields) -> Any:
+    """Have the router forward the HTTP and HTTPS ports from now on, or no longer.
+
+    This needs a domain, because only then is the console hidden from the internet on port 80.
+    """
+    is_given, is_open = fields.has("open"), fields.flag("open")
+    fields.end()
+    if not is_given:
+        raise bad_request("the request is missing the field `open`")
+    service = await _service(context)
+    forwarding = service.ports.forwarding
+    if service.settings is None:
+        raise bad_request("No domain is set. Set one before the router forwards its ports.")
+    if is_open:
+        if not forwarding.is_possible:
+            raise bad_request(
+                "The ports in the section [https] differ from the public ones. Forward them in the"
+                " router's own settings."
+            )
+        await forwarding.open()
+    await asyncio.shield(service.change(lambda old: replace(old, router_ports=is_open)))
+    if not is_open:
+        await forwarding.close()
+    return {"open": is_open}

@@ -34,7 +34,6 @@ _TOKEN: Final = re.compile(r"[!-~]{0,2048}")
 
 @reads("ListNotificationTargets")
 async def list_targets(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     return [_target_json(context, name) for name in sorted(_targets(context))]
 
 
@@ -110,7 +109,6 @@ async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
 
 @reads("GetNotificationQueues", "node", refresh=False)
 async def get_queues(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     events = context.storage.events
     queues = [
         {"target": target, "length": length, "lagSeconds": lag, "error": error}

@@ -56,6 +56,8 @@ async def call_authorized(
 
 
 async def _run(context: AdminContext, wanted: AdminOperation, fields: AdminFields) -> Any:
+    if not wanted.has_parameters:
+        fields.end()
     try:
         if wanted.refresh:
             # Reads may use the local catalog if the other nodes are unreachable. Changes still need

@@ -55,10 +55,9 @@ from garage_lite.web.i18n import request_language
 
 log = logging.getLogger(__name__)
 
-TRUSTED: Final = web.RequestKey("trusted", bool)
-"""Set on a request that needs no token because the console has already authenticated it."""
-OBSERVER: Final[web.RequestKey[Callable[[Any], None]]] = web.RequestKey("observer")
-"""If set on a request, it is called with the operation's parameters before that runs."""
+TRUSTED: Final[web.RequestKey[Callable[[Any], None]]] = web.RequestKey("trusted")
+"""Set on a request that needs no token because the console has already authenticated it. The value
+is called with the operation's parameters before that runs."""
 BODY_BYTES_MAX: Final = MIB
 """Large enough for a layout change of 256 nodes with all their tags."""
 BODY_SECONDS_MAX: Final = 30
@@ -246,7 +245,7 @@ class AdminEndpoint:
     async def _call(
         self, request: web.BaseRequest, wanted: AdminOperation, parameters: Any
     ) -> web.Response:
-        if observer := request.get(OBSERVER):
+        if observer := request.get(TRUSTED):
             observer(parameters)
         authorize = partial(self._authorize, request)
         return _json(await call_authorized(self._context, wanted.name, parameters, authorize), 200)

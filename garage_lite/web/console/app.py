@@ -26,7 +26,7 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
-from garage_lite.web.admin.service import OBSERVER, TRUSTED, requested_operation
+from garage_lite.web.admin.service import TRUSTED, requested_operation
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import audit, login
 from garage_lite.web.console.state.context import (
@@ -155,7 +155,7 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
     if ctx.operation is not None and ctx.operation.password:
         await login.require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
     if route is None:
-        request[TRUSTED], request[OBSERVER] = True, partial(audit.note_parameters, ctx)
+        request[TRUSTED] = lambda parameters: audit.note_parameters(ctx, parameters)
         return await ctx.node.api.serve(request)
     return await route.handler(ctx)
 

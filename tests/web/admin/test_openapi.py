@@ -42,6 +42,15 @@ GARAGE = frozenset(
 """.split()  # noqa: SIM905
 )
 """The operations of Garage 2.5."""
+NEED_A_REAL_NODE = (
+    "services.backup",
+    "services.certificates",
+    "services.transfer",
+    "web.admin.handlers.bucket_restore",
+    "web.admin.handlers.network",
+    "web.admin.handlers.peers",
+)
+"""The modules whose responses their own tests check against the document."""
 
 
 def body_schema(name: str) -> dict[str, Any]:
@@ -140,30 +149,14 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     await _buckets(answers, lone)
     await _node(answers)
     await _notifications(answers)
-    not_called = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
-    not_called |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
-    not_called |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
-    not_called |= {
-        "GetBackupStatus",
-        "SetBackupSchedule",
-        "StartBackup",
-    }  # see tests/services/backup
-    not_called |= {"GiveUpClusterKey"}  # see tests/cli/test_cluster_key.py
-    not_called |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
-    # see tests/cli/test_mirror.py
-    not_called |= {"ListMirrors", "CreateMirror", "UpdateMirror", "StartMirror", "DeleteMirror"}
-    # see tests/services/certificates
-    not_called |= {"GetHttpsStatus", "SetHttpsSettings", "DeleteHttpsSettings"}
-    not_called |= {"RenewCertificates", "CheckDomain", "SetRouterWebPorts"}
-    # see tests/services/transfer/importing
-    not_called |= {"ListImportSourceBuckets", "StartImport", "ListImports", "GetImport"}
-    not_called |= {"CancelImport"}
-    # see test_bucket_restore.py
-    not_called |= {"RestoreBucket", "ListBucketRestores", "CancelBucketRestore"}
-    # see test_bucket_purge.py
-    not_called |= {"PreviewBucketPurge", "PurgeBucketWrites"}
-    not_called |= {"ListBucketPurges", "CancelBucketPurge"}
-    assert set(OPERATIONS) - answers.asked == not_called | {"ClusterLayoutSkipDeadNodes"}
+    elsewhere = {
+        name
+        for name, each in OPERATIONS.items()
+        if each.run.__module__.removeprefix("garage_lite.").startswith(NEED_A_REAL_NODE)
+    }
+    # For GiveUpClusterKey, see tests/cli/test_cluster_key.py.
+    elsewhere |= {"CreateRecoveryKit", "GiveUpClusterKey", "ClusterLayoutSkipDeadNodes"}
+    assert set(OPERATIONS) - answers.asked == elsewhere
 
 
 async def _cluster(answers: Answers) -> None:

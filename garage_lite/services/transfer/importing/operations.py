@@ -40,7 +40,6 @@ async def start_import(context: AdminContext, fields: AdminFields) -> Any:
 
 @reads("ListImports", refresh=False)
 async def list_imports(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     loader = context.services.find(IMPORTS)
     service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []

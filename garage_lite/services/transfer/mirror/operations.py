@@ -61,7 +61,6 @@ def _endpoint_options(fields: AdminFields) -> dict[str, str]:
 
 @reads("ListMirrors")
 async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     loader = context.services.find(MIRRORS)
     mirrors = None if loader is None else await loader.existing()
     if mirrors is None:

@@ -18,12 +18,7 @@ from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import (
-    AdminFields,
-    format_date,
-    format_optional_date,
-    parse_date_ms,
-)
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 LIST_MAX: Final = 10_000
@@ -222,16 +217,8 @@ def _no_such_key(wanted: str) -> AdminError:
 
 
 def _changes(fields: AdminFields) -> _Changes:
-    expiration = fields.optional_text("expiration")
-    never = fields.flag("neverExpires")
-    if never and expiration is not None:
-        raise bad_request("cannot specify `expiration` and `never_expires`")
+    expires, expiration_ms = fields.expiration()
     allowed = fields.inner("allow", lambda inner: inner.flag("createBucket"))
     denied = fields.inner("deny", lambda inner: inner.flag("createBucket"))
     create_bucket = False if denied else (True if allowed else None)
-    return _Changes(
-        fields.optional_text("name"),
-        never or expiration is not None,
-        None if expiration is None else parse_date_ms(expiration),
-        create_bucket,
-    )
+    return _Changes(fields.optional_text("name"), expires, expiration_ms, create_bucket)

@@ -32,7 +32,6 @@ def public_site_url(context: AdminContext, alias: str) -> str | None:
 
 @reads("GetPublicAddresses", refresh=False)
 async def get_addresses(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     return _addresses_json(context)
 
 

@@ -34,7 +34,6 @@ _REFERENCES_MAX: Final = 10_000
 
 @reads("ListBlockErrors", "node", refresh=False)
 async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     now_us = context.clock.now_us()
     shown = []
     for block, entry in (await failed_entries(context.blocks))[:_ERRORS_MAX]:

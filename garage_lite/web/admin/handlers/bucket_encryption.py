@@ -29,7 +29,6 @@ async def set_bucket_encryption(context: AdminContext, fields: AdminFields) -> A
 
 @reads("GetNewBucketEncryption")
 async def get_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     return {"enabled": bool(context.catalog.setting(NEW_BUCKETS_SETTING))}
 
 

@@ -83,23 +83,23 @@ def quorum_nodes(context: AdminContext) -> set[NodeId]:
     return {node for node in context.up if not _is_recovering(context, node)}
 
 
+def reported_status(context: AdminContext, node: NodeId) -> dict[str, Any]:
+    """Return a peer's last `status_for_peers`, whose values may have any type."""
+    found = None if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT)
+    return found if isinstance(found, dict) else {}
+
+
 def _is_recovering(context: AdminContext, node: NodeId) -> bool:
     if node == context.facts.node:
         return context.workers.is_recovering()
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"recovering": True}:
-            return True
-    return False
+    return reported_status(context, node).get("recovering") is True
 
 
 def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     """Return whether a node is up and reports that it is still receiving its data."""
     if node == context.facts.node:
         return context.workers.is_catching_up()
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"catchingUp": True}:
-            return node in context.up
-    return False
+    return reported_status(context, node).get("catchingUp") is True and node in context.up
 
 
 async def is_out_of_space(context: AdminContext) -> bool:
@@ -112,10 +112,8 @@ async def is_out_of_space(context: AdminContext) -> bool:
 
 def reports_no_space(context: AdminContext, node: NodeId) -> bool | None:
     """Return whether a peer says that it is out of space, or None if it does not tell."""
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"outOfSpace": bool(is_out)}:
-            return is_out
-    return None
+    is_out = reported_status(context, node).get("outOfSpace")
+    return is_out if isinstance(is_out, bool) else None
 
 
 @reads("GetClusterStatus", "details", refresh=False, token=TokenCheck.CACHED)
@@ -274,10 +272,7 @@ def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
         return False
     if node == context.facts.node:
         return not context.workers.drain.empty
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"empty": True}:
-            return False
-    return True
+    return reported_status(context, node).get("empty") is not True
 
 
 def storage_limit_json(context: AdminContext) -> dict[str, Any]:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import Any
 
-from garage_lite.core.errors import Unavailable
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -14,26 +12,21 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 
-@reads("ListClusterKeys", refresh=False)
+@reads("ListClusterKeys")
 async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     """List the keys as this node knows them. This works without a quorum."""
-    fields.end()
-    with contextlib.suppress(Unavailable):
-        await context.catalog.ensure_fresh()
     if context.storage.keyring.records():
         await context.storage.keyring.synchronize()
     return await _listing(context)
 
 
-@changes("RotateClusterKey", body=Body.NONE, password=False, refresh=False)
+@changes("RotateClusterKey", body=Body.NONE, password=False, needs_quorum=True)
 async def rotate(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
-    await context.catalog.ensure_fresh()
     await context.storage.keyring.rotate()
     return await _listing(context)
 
 
-@changes("ImportClusterKeys", password=False, refresh=False)
+@changes("ImportClusterKeys", password=False, needs_quorum=True)
 async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
     """Restore this cluster's keys from the text of a recovery kit or of a key file."""
     kit, phrase = fields.optional_text("kit"), fields.optional_text("phrase")
@@ -45,19 +38,17 @@ async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
         secrets = decode_key_file(key_file.encode(errors="replace"), "").keys.secrets()
     else:
         raise bad_request("Give either kit and phrase, or keyFile.")
-    await context.catalog.ensure_fresh()
     await context.storage.keyring.mark_saved(await context.storage.keyring.restore(secrets))
     return await _listing(context)
 
 
-@changes("MarkClusterKeysSaved", password=False, refresh=False)
+@changes("MarkClusterKeysSaved", password=False, needs_quorum=True)
 async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
     """Record that the caller has stored a kit, or another copy of these keys, off the node."""
     ids = fields.raw("ids")
     fields.end()
     if not isinstance(ids, list) or not all(isinstance(each, str) for each in ids):
         raise bad_request("ids must be a list of cluster key ids.")
-    await context.catalog.ensure_fresh()
     known = {record.id for record in context.storage.keyring.records()}
     if unknown := sorted(set(ids) - known):
         raise bad_request(f"There is no cluster key {unknown[0][:100]!r}.")
@@ -65,11 +56,10 @@ async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@changes("GiveUpClusterKey", password=True, refresh=False)
+@changes("GiveUpClusterKey", password=True, needs_quorum=True)
 async def give_up(context: AdminContext, fields: AdminFields) -> Any:
     key_id = fields.text("id")
     fields.end()
-    await context.catalog.ensure_fresh()
     await context.storage.keyring.give_up(key_id.strip().lower())
     return await _listing(context)
 

@@ -31,7 +31,6 @@ _PROBE_US: Final = 1_000_000
 @reads("ListClusterEvents", refresh=False)
 async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     """List the events of all nodes, newest first."""
-    fields.end()
     me = context.facts.node
     found = EventLog(context.settings, me.hex()).events()
     # The log can't be written without a quorum or with failed metadata, but a loss is durable.
@@ -84,7 +83,6 @@ class FaultProbe:
 @reads("GetClusterHealth", refresh=False, token=TokenCheck.CACHED)
 async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
-    fields.end()
     is_degraded = await has_fault(context)
     found = health(context)
     return {
@@ -102,7 +100,6 @@ async def get_health(context: AdminContext, fields: AdminFields) -> Any:
 @reads("ListClusterTroubles", refresh=False)
 async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     """List the current problems of all nodes with their remedies, and the notices."""
-    fields.end()
     state = await cluster_state(context, ask_peers=True)
     unsure = {
         node

@@ -29,10 +29,10 @@ from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.core.wire.clock_skew import median
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import (
-    STATUS_FACT,
     is_catching_up,
     is_out_of_space,
     quorum_nodes,
+    reported_status,
 )
 from garage_lite.web.admin.protocol.context import AdminContext
 
@@ -168,10 +168,8 @@ def display_name(context: AdminContext, node: NodeId) -> str:
             return tag
     if node == context.facts.node:
         return context.facts.hostname
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"hostname": str() as name}:
-            return name[:253]
-    return ""
+    name = reported_status(context, node).get("hostname")
+    return name[:253] if isinstance(name, str) else ""
 
 
 def _disks(context: AdminContext) -> list[DiskStatus]:

@@ -52,7 +52,6 @@ class ClusterState(NamedTuple):
 @reads("GetNodeHealth", "node", refresh=False, peer_seconds=REPORT_SECONDS)
 async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
     """Return what this node knows about its own disks, blocks and clock."""
-    fields.end()
     seen = await observe(context)
     return _report(context, seen, conditions(seen, _open_events(context)))
 

@@ -144,7 +144,6 @@ def _warning_lines(history: LayoutHistory) -> list[str]:
 
 @reads("GetClusterLayoutHistory", refresh=False)
 async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     history = context.layout.history
     versions = []
     for version in (*reversed(history.active), *reversed(history.retired)):
@@ -232,7 +231,6 @@ async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
 
 @changes("RevertClusterLayout", body=Body.NONE, password=False, refresh=False)
 async def revert_layout(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     await context.layout.revert()
     return layout_json(context.layout.history)
 

@@ -19,7 +19,6 @@ _KINDS: Final = {kind.value: kind for kind in LossKind}
 @reads("ListLosses", "node", refresh=False)
 async def list_losses(context: AdminContext, fields: AdminFields) -> Any:
     """List the unaccepted losses, and what is kept until they are accepted."""
-    fields.end()
     return _report(context, await context.workers.losses.refresh())
 
 

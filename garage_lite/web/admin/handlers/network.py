@@ -58,12 +58,7 @@ def router_json(keeper: PortMapper | None) -> dict[str, Any] | None:
 @reads("CheckReachability", post=Body.NONE, refresh=False)
 async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     """Request that peers dial this node back. This takes several seconds."""
-    fields.end()
-    mesh = context.mesh
-    if mesh is None:
-        raise AdminError(
-            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
-        )
+    mesh = context.require_mesh()
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
     responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)

@@ -39,7 +39,6 @@ _COUNT_SECONDS: Final = 3.0
 
 @reads("GetNodeInfo", "node", refresh=False)
 async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
     connection = {
@@ -79,7 +78,6 @@ async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
 async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
-    fields.end()
     status = context.metadata.status()
     counts = context.blocks.files.counts
     facts = context.facts
@@ -156,7 +154,6 @@ def _times(median_us: int, high_us: int) -> str:
     peer_seconds=SNAPSHOT_SECONDS,
 )
 async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     if context.layout.history.storage_nodes() == (context.facts.node,):
         await context.workers.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
@@ -173,7 +170,6 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
     peer_seconds=COMPACT_SECONDS,
 )
 async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     report = await context.metadata.compact()
     return {
         "bytesBefore": report.bytes_before,

@@ -15,7 +15,7 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import parse_peer
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
@@ -31,7 +31,7 @@ async def connect_nodes(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     if len(texts) > PEERS_MAX:
         raise bad_request(f"at most {PEERS_MAX} nodes can be connected at once")
-    mesh = _mesh(context)
+    mesh = context.require_mesh()
     return [await _connect(mesh, text) for text in texts]
 
 
@@ -52,7 +52,7 @@ async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
     """Create a join string for one new node."""
     seconds = fields.optional_number("expiresInSecs")
     fields.end()
-    made = await _mesh(context).invite(INVITATION_SECONDS if seconds is None else seconds)
+    made = await context.require_mesh().invite(INVITATION_SECONDS if seconds is None else seconds)
     invitation = made.with_names(cluster_name(context), context.facts.hostname)
     return {
         "id": invitation_id(network_key(invitation.secret)),
@@ -73,8 +73,7 @@ def cluster_name(context: AdminContext) -> str:
 @reads("ListClusterInvitations", refresh=False)
 async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
     """List this node's valid invitations, ordered by expiration."""
-    fields.end()
-    found = sorted(_mesh(context).admission.invitations(), key=lambda each: each.expires_us)
+    found = sorted(context.require_mesh().admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
@@ -83,7 +82,7 @@ async def revoke_invitation(context: AdminContext, fields: AdminFields) -> Any:
     """Revoke the invitation with the given id prefix, and return it."""
     prefix = fields.text("id")
     fields.end()
-    return _invitation_json(await _mesh(context).admission.revoke(prefix.lower()))
+    return _invitation_json(await context.require_mesh().admission.revoke(prefix.lower()))
 
 
 def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
@@ -99,7 +98,7 @@ async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     """Admit a node by its public key, even if it was removed earlier."""
     node = _node(fields.text("id"))
     fields.end()
-    await _mesh(context).admission.admit(node)
+    await context.require_mesh().admission.admit(node)
 
 
 @changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
@@ -107,7 +106,7 @@ async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
     """Ban a node's key from the cluster until it is admitted again."""
     node = _node(fields.text("id"))
     fields.end()
-    await _mesh(context).admission.remove(node)
+    await context.require_mesh().admission.remove(node)
 
 
 def _node(text: str) -> NodeId:
@@ -119,11 +118,3 @@ def _node(text: str) -> NodeId:
     if len(node) != NODE_ID_BYTES:
         raise bad_request("a node id must be 64 hexadecimal digits")
     return NodeId(node)
-
-
-def _mesh(context: AdminContext) -> Mesh:
-    if context.mesh is None:
-        raise AdminError(
-            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
-        )
-    return context.mesh

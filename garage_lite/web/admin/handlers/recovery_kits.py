@@ -17,7 +17,6 @@ from garage_lite.core.wire.pairing.wordlist import new_phrase
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
@@ -29,13 +28,9 @@ _LINE_CHARS: Final = 72
 @changes("CreateRecoveryKit", body=Body.NONE, password=True, refresh=False)
 async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
-    fields.end()
-    if context.mesh is None:
-        raise AdminError(
-            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
-        )
+    mesh = context.require_mesh()
     keys = await context.storage.keyring.keys_for_kit()
-    kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text), keys)
+    kit = _kit(context, mesh, await asyncio.to_thread(context.config_text), keys)
     random = context.storage.entropy.token
     phrase = new_phrase(random)
     name = display_name(context, context.facts.node) or context.facts.node.hex()[:16]
@@ -71,7 +66,6 @@ def _scope(kit: RecoveryKit) -> str:
 async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
     """Report for each node in the layout whether its last kit was created under the current layout
     version. No kit is current while a cluster key that is in use has not been saved."""
-    fields.end()
     made = context.catalog.setting(KITS) or {}
     version = context.layout.history.current.number
     records = context.storage.keyring.records()

@@ -41,7 +41,6 @@ class _FreeSpace(NamedTuple):
 # A count may lag by a moment, and the overview must not wait for nodes that hang.
 @reads("GetClusterStatistics", refresh=False)
 async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     totals = await stored_totals(context)
     current, nodes = context.layout.history.current, nodes_json(context)
     data = _free_space(current, current.data, nodes, _DATA)

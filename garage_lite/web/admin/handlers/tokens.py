@@ -11,12 +11,7 @@ from garage_lite.core.store.admin_tokens import TokenChange
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import (
-    AdminFields,
-    format_date,
-    format_optional_date,
-    parse_date_ms,
-)
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 NAME_CHARS_MAX: Final = 256
@@ -28,7 +23,6 @@ them."""
 
 @reads("ListAdminTokens")
 async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
     configured = [_configured_json(*each) for each in context.access.configured.items()]
     return configured + [_token_json(context, each) for each in context.catalog.admin_tokens()]
 
@@ -115,9 +109,7 @@ def _configured_json(name: str, scope: str) -> dict[str, Any]:
 
 
 def _change(fields: AdminFields) -> TokenChange:
-    expiration, never = fields.optional_text("expiration"), fields.flag("neverExpires")
-    if never and expiration is not None:
-        raise bad_request("cannot specify `expiration` and `never_expires`")
+    expires, expiration_ms = fields.expiration()
     name = fields.optional_text("name")
     if name is not None and len(name) > NAME_CHARS_MAX:
         raise bad_request(f"`name` must have at most {NAME_CHARS_MAX} characters")
@@ -126,9 +118,4 @@ def _change(fields: AdminFields) -> TokenChange:
         len(scope) > SCOPE_NAMES_MAX or any(len(each) > SCOPE_CHARS_MAX for each in scope)
     ):
         raise bad_request(f"`scope` must be a list of at most {SCOPE_NAMES_MAX} operation names")
-    return TokenChange(
-        name=name,
-        expires=never or expiration is not None,
-        expiration_ms=None if expiration is None else parse_date_ms(expiration),
-        scope=scope,
-    )
+    return TokenChange(name=name, expires=expires, expiration_ms=expiration_ms, scope=scope)

@@ -191,6 +191,14 @@ class AdminContext(StoreContext):
             return [("*", self.mirrors.error)]
         return self.mirrors.loaded.behind() if self.mirrors and self.mirrors.loaded else []
 
+    def require_mesh(self) -> Mesh:
+        if self.mesh is None:
+            raise AdminError(
+                "NotImplemented",
+                "This node has no RPC listener, so it can't connect to other nodes.",
+            )
+        return self.mesh
+
     @property
     def up(self) -> frozenset[NodeId]:
         """The connected nodes, including this one."""

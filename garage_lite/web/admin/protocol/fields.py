@@ -111,6 +111,13 @@ class AdminFields:
         fields.end()
         return result
 
+    def expiration(self) -> tuple[bool, int | None]:
+        """Read whether a key's or token's expiration is given, and its time if it has one."""
+        text, never = self.optional_text("expiration"), self.flag("neverExpires")
+        if never and text is not None:
+            raise bad_request("cannot specify `expiration` and `never_expires`")
+        return never or text is not None, None if text is None else parse_date_ms(text)
+
     def raw(self, name: str) -> Any:
         """Return a member without validation, for the caller to parse."""
         return self._unread.pop(name, None)

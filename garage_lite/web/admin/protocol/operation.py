@@ -73,6 +73,11 @@ class AdminOperation:
         fan_out.py."""
         return "node" in self.query
 
+    @property
+    def has_parameters(self) -> bool:
+        """If not, any parameter is refused before `run`, which need not call `fields.end`."""
+        return bool(self.body is not Body.NONE or set(self.query) - {"node"} or self.bearer_member)
+
 
 class _Options(TypedDict, total=False):
     audit_id: str
