@@ -17,7 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -53,6 +53,7 @@ REQUIREMENTS: Final = {
     tiers.STANDARD: Requirements({**_BROWSER, "rclone": "rclone"}, node_modules=True),
     "mutants": Requirements({}),
     "simulator": Requirements({}),
+    "simulated-disks": Requirements({}),
     "cluster": Requirements(
         {
             "faketime": "faketime",
@@ -112,6 +113,9 @@ BACKGROUND_TIMEOUT_SECONDS: Final = 3600
 TIMES: Final = ROOT / "build" / "test-times"
 """Holds the time of every test in the last complete runs, with one file for each pytest run."""
 
+LONG_RUNS: Final = ("beside-build", "foreground", "background")
+"""The pytest runs of the long tier, in the order in which it waits for them."""
+
 _stage_lines: list[str] = []
 
 
@@ -125,12 +129,11 @@ def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     with _stage("Python environment"):
         environment.ensure_venv(for_tests=True)
-    if not long_parts:
-        _check_source()
-    with _stage("programs for the tests"):
-        _install(long_parts or named_tiers(pytest_arguments) or [tiers.STANDARD])
     if long_parts:
+        _install(long_parts)
         return _run_long_tier(long_parts, pytest_arguments)
+    with _checking_source():
+        _install(named_tiers(pytest_arguments) or [tiers.STANDARD])
     return _start(_pytest(*pytest_arguments or [_times_option(tiers.STANDARD)])).wait()
 
 
@@ -170,16 +173,22 @@ def _stage(name: str) -> Iterator[None]:
         environment.say(_stage_lines[-1])
 
 
-def _check_source() -> None:
-    for name, tool, *arguments in (
-        ("format", "ruff", "format", "--check", "."),
-        ("lint", "ruff", "check", "."),
-        ("types", "mypy"),
-    ):
-        with _stage(name):
-            environment.run([VENV / "bin" / tool, *arguments])
+@contextlib.contextmanager
+def _checking_source() -> Iterator[None]:
+    """Check format and lint, and then the types while the body runs. Exits on failure."""
+    with _stage("format and lint"):
+        environment.run([VENV / "bin" / "ruff", "format", "--check", "."])
+        environment.run([VENV / "bin" / "ruff", "check", "."])
+    with _running([str(VENV / "bin" / "mypy")]) as finish:
+        yield
+        with _stage("waiting for mypy"):
+            status, output = finish()
+            environment.say(output.rstrip())
+    if status:
+        raise SystemExit(f"failed with status {status}: mypy")
 
 
+@_stage("programs for the tests")
 def _install(names: Iterable[str]) -> None:
     """Install what these tiers or parts need, as far as this user can."""
     needs = [REQUIREMENTS[name] for name in names]
@@ -211,27 +220,30 @@ def _ensure_node_modules() -> None:
 
 def long_tier_commands(
     parts: Sequence[str], pytest_arguments: Sequence[str]
-) -> tuple[list[str], list[str] | None]:
-    """The pytest command for the foreground, and the one for the background, if any.
+) -> dict[str, list[str]]:
+    """The pytest commands that together run these parts, by their names in LONG_RUNS.
 
     Tests with real processes spend much of their time waiting. The CPU-bound parts fill those gaps
-    from a second pytest run at the lowest priority, where they do not delay the other tests. With
-    extra arguments there is only one run, because options such as --junitxml would conflict.
+    from a run at the lowest priority, where they do not delay the other tests. With extra arguments
+    there is only one run, because options such as --junitxml would conflict.
     """
     cpu_bound = [part for part in parts if part in tiers.CPU_BOUND_PARTS]
     others = [part for part in parts if part not in cpu_bound]
+
+    def command(run: str, chosen: Sequence[str], *arguments: str) -> list[str]:
+        return _pytest(f"--tier={','.join(chosen)}", _times_option(run), *arguments)
+
     if pytest_arguments or not cpu_bound or not others:
-        tier = f"--tier={','.join(parts)}"
-        return _pytest(tier, _times_option("foreground"), *pytest_arguments), None
+        return {"foreground": command("foreground", parts, *pytest_arguments)}
+    timeout = f"--force-timeout={BACKGROUND_TIMEOUT_SECONDS}"
+    commands = {"background": ["nice", "-n", "19", *command("background", cpu_bound, timeout)]}
     # Workers take whole files, in order, so each module's browser or cluster starts only once.
-    foreground = _pytest(f"--tier={','.join(others)}", "--dist=loadfile", "--no-loadscope-reorder")
-    background = _pytest(
-        f"--tier={','.join(cpu_bound)}", f"--force-timeout={BACKGROUND_TIMEOUT_SECONDS}"
-    )
-    return (
-        [*foreground, _times_option("foreground")],
-        ["nice", "-n", "19", *background, _times_option("background")],
-    )
+    by_file = ("--dist=loadfile", "--no-loadscope-reorder")
+    # Tests that remount a disk must wait for the build, whose mount namespaces would hold it.
+    if "packages" in others and "cluster" in others:
+        others.remove("cluster")
+        commands["beside-build"] = command("beside-build", ["cluster"], *by_file)
+    return {**commands, "foreground": command("foreground", others, *by_file)}
 
 
 def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
@@ -239,34 +251,35 @@ def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int
 
     The times and the failures come last, because a CI service may keep only the end of the output.
     """
-    foreground, background = long_tier_commands(parts, pytest_arguments)
-    (TIMES / "foreground.tsv").unlink(missing_ok=True)
-    (TIMES / "background.tsv").unlink(missing_ok=True)
+    commands = long_tier_commands(parts, pytest_arguments)
+    for run in LONG_RUNS:
+        (TIMES / f"{run}.tsv").unlink(missing_ok=True)
     failed, closing_line = [], ""
-    with tempfile.TemporaryFile() as log, contextlib.ExitStack() as cleanup:
-        if background:
-            environment.say("CPU-bound parts run in the background; their output comes last")
-            process = _start(background, log)
-            cleanup.callback(_interrupt, process)
+    with contextlib.ExitStack() as cleanup:
+        early = {
+            run: cleanup.enter_context(_running(commands[run]))
+            for run in ("background", "beside-build")
+            if run in commands
+        }
+        if early:
+            environment.say("some tests are already running; their output comes when they end")
         if "packages" in parts:
             try:
                 _check_packages()
             except SystemExit as failure:
                 environment.say(str(failure))
                 failed.append(f"the binary or the Debian package ({failure})")
-        with _stage("tests in the foreground"):
-            status = _start(foreground).wait()
-        if status:
-            failed.append(f"pytest (status {status})")
-        if background:
-            with _stage("waiting for the background tests"):
-                status = process.wait()
-            log.seek(0)
-            output, _, closing_line = log.read().decode(errors="replace").rstrip().rpartition("\n")
+        for run in (run for run in LONG_RUNS if run in commands):
+            print(closing_line, flush=True)
+            with _stage(f"waiting for pytest ({run})"):
+                status, output = (
+                    early[run]() if run in early else (_start(commands[run]).wait(), "")
+                )
+            output, _, closing_line = output.rstrip().rpartition("\n")
             print(output, flush=True)
             if status:
-                failed.append(f"pytest in the background (status {status})")
-    results = _read_times("foreground") + _read_times("background")
+                failed.append(f"pytest ({run}, status {status})")
+    results = [result for run in LONG_RUNS for result in _read_times(run)]
     earlier = _read_times(tiers.STANDARD) if tuple(parts) == tiers.LONG_PARTS else []
     environment.say("\n".join([*_stage_lines, *times_table(earlier + results)]))
     print(closing_line, flush=True)
@@ -340,7 +353,20 @@ def _start(command: Sequence[str], log: IO[bytes] | None = None) -> subprocess.P
     return subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
-def _interrupt(process: subprocess.Popen[bytes]) -> None:
-    """Stop a pytest run, if it is still going, in the way that also stops its workers."""
-    process.send_signal(signal.SIGINT)
-    process.wait()
+@contextlib.contextmanager
+def _running(command: Sequence[str]) -> Iterator[Callable[[], tuple[int, str]]]:
+    """Start a command, and provide a function that waits for its exit status and its output."""
+    with tempfile.TemporaryFile() as log:
+        process = _start(command, log)
+
+        def finish() -> tuple[int, str]:
+            status = process.wait()
+            log.seek(0)
+            return status, log.read().decode(errors="replace")
+
+        try:
+            yield finish
+        finally:
+            # If it is still running, this signal also stops the workers of pytest.
+            process.send_signal(signal.SIGINT)
+            process.wait()

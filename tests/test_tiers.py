@@ -88,7 +88,7 @@ def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
     ran = tiers_that_ran(small_suite, "-n1")
     assert ran == ["standard"]
     _, parts, arguments = bootstrap.parse_arguments(["test", "--long"])
-    for command in testrun.long_tier_commands(parts, arguments):
+    for command in testrun.long_tier_commands(parts, arguments).values():
         ran += tiers_that_ran(small_suite, *command[command.index("auto") + 1 :], "-n1")
     assert sorted(ran) == sorted(tiers.RULES)
 
@@ -116,7 +116,7 @@ def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatc
     assert simulator.split()[:2] == ["simulator", "1"] and int(simulator.split()[-1]) > 10
     file = "tests/cluster/test_fails.py"
     assert failure == f"FAILED {file}::test_fails - {file}:2: OSError: the cause"
-    assert verdict == "FAILED: pytest (status 1)"
+    assert verdict == "FAILED: pytest (foreground, status 1)"
 
 
 def test_a_named_file_runs_completely(small_suite):
@@ -142,7 +142,7 @@ def test_an_unknown_part_is_refused(part):
         bootstrap.parse_arguments(["test", "--long", part])
 
 
-@pytest.mark.parametrize("failing", [None, "packages", "foreground", "background"])
+@pytest.mark.parametrize("failing", [None, "packages", *testrun.LONG_RUNS])
 def test_the_long_tier_runs_everything_and_fails_if_anything_does(failing, monkeypatch, capfd):
     def command(name):
         return ["sh", "-c", f"echo {name}; exit {int(name == failing)}"]
@@ -152,11 +152,30 @@ def test_the_long_tier_runs_everything_and_fails_if_anything_does(failing, monke
         if failing == "packages":
             raise SystemExit("failed")
 
-    commands = command("foreground"), command("background")
+    commands = {run: command(run) for run in testrun.LONG_RUNS}
     monkeypatch.setattr(testrun, "long_tier_commands", lambda *_: commands)
     monkeypatch.setattr(testrun, "_check_packages", check_packages)
     assert testrun._run_long_tier(tiers.LONG_PARTS, []) == (1 if failing else 0)
-    assert capfd.readouterr().out.split() == ["packages", "foreground", "background"]
+    assert capfd.readouterr().out.split() == ["packages", *testrun.LONG_RUNS]
+
+
+@pytest.mark.parametrize("failing", [None, "ruff", "mypy", "pytest"])
+def test_the_standard_tier_fails_if_any_check_does(failing, tmp_path, monkeypatch, capfd):
+    (tmp_path / "bin").mkdir()
+    for tool in ("ruff", "mypy", "pytest"):
+        (tmp_path / "bin" / tool).write_text(f"#!/bin/sh\necho {tool}; exit {int(tool == failing)}")
+        (tmp_path / "bin" / tool).chmod(0o755)
+    monkeypatch.setattr(testrun, "VENV", tmp_path)
+    monkeypatch.setattr(testrun.environment, "ensure_venv", lambda for_tests: None)
+    monkeypatch.setattr(testrun, "_install", lambda _: None)
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    if failing in ("ruff", "mypy"):
+        with pytest.raises(SystemExit, match=failing):
+            testrun.run([], [])
+        assert failing in capfd.readouterr().err.splitlines()
+    else:
+        assert testrun.run([], []) == (1 if failing else 0)
+        assert capfd.readouterr().out == "pytest\n"
 
 
 @pytest.mark.parametrize("status", [0, 1])

@@ -45,6 +45,11 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_losses.py",
         "tests/sim/cases/test_dead_nodes.py",
     ),
+    "simulated-disks": (
+        "tests/durability/test_damage_sweep.py",
+        "tests/services/backup/test_power_cuts.py",
+        "tests/core/disk/pack/test_crashes.py",
+    ),
     "cluster": (
         "tests/cluster",
         "tests/release/test_rolling_upgrade.py",
@@ -55,11 +60,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/e2e",
         "tests/clients/test_browser.py",
     ),
-    "power-cuts": (
-        "tests/durability",
-        "tests/services/backup/test_power_cuts.py",
-        "tests/core/disk/pack/test_crashes.py",
-    ),
+    "power-cuts": ("tests/durability",),
     "packages": (
         "tests/packaging/test_bootstrap.py",
         "tests/packaging/test_container.py",
@@ -94,7 +95,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
 
 LONG_PARTS: Final = tuple(name for name in RULES if name != STANDARD)
 
-CPU_BOUND_PARTS: Final = ("mutants", "simulator")
+CPU_BOUND_PARTS: Final = ("mutants", "simulator", "simulated-disks")
 """These run at low priority beside the other parts. Their tests must not depend on real time."""
 
 TIER_OF_RULE: Final = {rule: name for name, rules in RULES.items() for rule in rules}

@@ -210,7 +210,7 @@ def is_reported(key: str, result: DoctorResult) -> bool:
     return any(name.partition("/")[2] == key for name in result.unreadable)
 
 
-@pytest.mark.tier("power-cuts")
+@pytest.mark.tier("simulated-disks")
 def test_every_block_of_every_sstable_can_be_lost() -> None:
     for path, block in data_blocks(stored_on(1).disks[0]):
 

@@ -32,7 +32,7 @@ async def _every_state(seed: int) -> int:
 
 
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("power-cuts")) for n in SEEDS[1:])]
+    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("simulated-disks")) for n in SEEDS[1:])]
 )
 def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(seed: int) -> None:
     assert run(_every_state(seed), seed) >= STATES_MIN
