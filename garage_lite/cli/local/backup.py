@@ -29,7 +29,7 @@ from garage_lite.services.backup.format import Generation, Index
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.remote import running_node
 from garage_lite.services.backup.restore import restore
-from garage_lite.services.backup.source import Source, stopped_node
+from garage_lite.services.backup.source import BackupSource, stopped_node
 from garage_lite.services.backup.verify import verify
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.protocol.fields import format_date
@@ -149,7 +149,7 @@ async def _create(
 
 
 @contextlib.asynccontextmanager
-async def _source(context: Context, host: Host) -> AsyncIterator[Source]:
+async def _source(context: Context, host: Host) -> AsyncIterator[BackupSource]:
     """Yield the running node, or its files if it is stopped."""
     async with contextlib.AsyncExitStack() as stack:
         try:

@@ -24,7 +24,6 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import RestoreWarning
-from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -121,8 +120,6 @@ class BucketJob(ABC):
     """A job or its preview."""
 
     kind: str
-    unit: str
-    """What `report.examined` counts."""
     log: logging.Logger
     busy_message: str
     """Why another job can't change the bucket while this one does."""
@@ -144,6 +141,9 @@ class BucketJob(ABC):
     @abstractmethod
     def summary(self) -> str:
         """Return what the job has changed, for the log."""
+
+    @abstractmethod
+    def progress(self) -> str: ...
 
     def _tally(self, action: str) -> KeyTally:
         return self.report.tallies.setdefault(action, KeyTally())
@@ -215,7 +215,7 @@ class BucketJobs:
             new.name,
             partial(self._run, new),
             partial(self._finish, new),
-            progress=lambda: f"{format_count(report.examined, new.unit)} examined",
+            progress=new.progress,
             save=None if new.is_preview else lambda: self._files.save(report.id, asdict(report)),
             is_cooperative=True,
             stays_listed=True,

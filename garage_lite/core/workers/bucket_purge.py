@@ -37,6 +37,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, KeyTally
 
 PAGE_VERSIONS: Final = 256
@@ -59,7 +60,7 @@ _UNKNOWN_KEY: Final = (
 class PurgeJob(BucketJob):
     """One purge or preview. `examined` counts versions and delete markers."""
 
-    kind, unit = "purge", "version"
+    kind = "purge"
     log = logging.getLogger(__name__)
     busy_message = "A purge of this bucket is running."
 
@@ -80,6 +81,9 @@ class PurgeJob(BucketJob):
         self._marker = START
         self._page: VersionPage | None = None
         """Kept for a retry, so that the versions that a failed attempt removed are counted."""
+
+    def progress(self) -> str:
+        return f"{format_count(self.report.examined, 'version')} examined"
 
     def summary(self) -> str:
         return (

@@ -36,6 +36,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
 
 PAGE_VERSIONS: Final = 500
@@ -62,7 +63,7 @@ class RestoreJob(BucketJob):
     """One restore or preview. `examined` counts keys, including those that are deleted now and
     were deleted then."""
 
-    kind, unit = "restore", "key"
+    kind = "restore"
     log = logging.getLogger(__name__)
     busy_message = "Another restore of this bucket is running."
 
@@ -78,6 +79,9 @@ class RestoreJob(BucketJob):
         self.warnings = self.report.warnings = warnings_for(bucket, point, self.report.started_ms)
         self.restored, self.deleted = self._tally("restored"), self._tally("deleted")
         self._has_deletions = self._is_second_pass = False
+
+    def progress(self) -> str:
+        return f"{format_count(self.report.examined, 'key')} examined"
 
     def summary(self) -> str:
         return f"{self.restored.count} restored, {self.deleted.count} deleted"

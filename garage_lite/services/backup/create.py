@@ -29,7 +29,12 @@ from garage_lite.services.backup.format import (
 )
 from garage_lite.services.backup.history import ADVICE, UNREADABLE_ADVICE, Saved
 from garage_lite.services.backup.host import Host, InThread, threads
-from garage_lite.services.backup.source import PAGE_BLOCKS, PARALLEL_BLOCKS_MAX, Contents, Source
+from garage_lite.services.backup.source import (
+    PAGE_BLOCKS,
+    PARALLEL_BLOCKS_MAX,
+    BackupSource,
+    Contents,
+)
 
 Report = Callable[[Progress], None]
 _LIST_PIECE_BYTES: Final = PIECE_BYTES // 4
@@ -50,7 +55,7 @@ class Created:
 
 async def create(
     host: Host,
-    source: Source,
+    source: BackupSource,
     path: str,
     report: Report,
     *,
@@ -98,7 +103,7 @@ async def create(
     return Created(index, copy.copied_blocks, copy.copied_bytes)
 
 
-async def _compare(source: Source, path: str, index: Index) -> None:
+async def _compare(source: BackupSource, path: str, index: Index) -> None:
     """Have a node that is behind the folder record a loss, so that this run is incomplete and
     keeps the complete backup. An incomplete backup would be replaced, so the run is refused."""
     for newest in index.generations[:1]:
@@ -148,7 +153,12 @@ class _Copy:
     """One run's copy of the metadata and the blocks."""
 
     def __init__(
-        self, source: Source, contents: Contents, folder: Folder, run: InThread, report: Report
+        self,
+        source: BackupSource,
+        contents: Contents,
+        folder: Folder,
+        run: InThread,
+        report: Report,
     ) -> None:
         self._source, self._contents, self._folder = source, contents, folder
         self._run, self._report = run, report

@@ -24,13 +24,13 @@ from garage_lite.core.health.backups import GoodBackup
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
-from garage_lite.core.tasks import cancel_and_wait, in_background
+from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.folder import Claimant
 from garage_lite.services.backup.format import BackupFailed, Owner, Summary
 from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.service import BackupService
-from garage_lite.services.backup.source import Contents, Source
+from garage_lite.services.backup.source import BackupSource, Contents
 
 OPERATION: Final = "BackupSource"
 RENEW_SECONDS: Final = 10.0
@@ -41,7 +41,7 @@ _CALL_SECONDS: Final = 7 * 86_400.0
 
 
 class _Session:
-    def __init__(self, id: bytes, source: Source) -> None:
+    def __init__(self, id: bytes, source: BackupSource) -> None:
         self.id, self.source = id, source
         self.renewed = asyncio.Event()
         self.is_open = True
@@ -73,11 +73,8 @@ class SourceServer:
     async def _hold(self, session: _Session, stack: contextlib.AsyncExitStack) -> None:
         async with stack:
             stack.callback(session.close)
-            with contextlib.suppress(TimeoutError):
-                while session.is_open:
-                    async with asyncio.timeout(LEASE_SECONDS):
-                        await session.renewed.wait()
-                    session.renewed.clear()
+            while session.is_open and await wait_for_event(session.renewed, LEASE_SECONDS):
+                session.renewed.clear()
 
     async def handle(self, request: Any) -> Any:
         match request:
@@ -147,7 +144,7 @@ def _streamed(stored: StoredBlock) -> RpcReply:
 
 
 class _RemoteSource:
-    """The command's side; see `Source`."""
+    """The command's side; see `BackupSource`."""
 
     claimant: Claimant
 
@@ -232,7 +229,7 @@ class _RemoteSource:
 
 
 @contextlib.asynccontextmanager
-async def running_node(client: RpcClient) -> AsyncIterator[Source]:
+async def running_node(client: RpcClient) -> AsyncIterator[BackupSource]:
     """Use the node that `client` is connected to as a source. Raises BackupFailed."""
     source = _RemoteSource(client)
     await source.open()

@@ -301,8 +301,7 @@ class BackupService:
         self.progress = progress
 
     def _progress_text(self) -> str:
-        phase, done, total, _ = self.progress or Progress("")
-        return f"{phase} {done}/{total}" if total else phase
+        return f"{found.done}/{found.total}" if (found := self.progress) and found.total else ""
 
     async def _note_failure(self, path: str, message: str) -> None:
         failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])

@@ -73,7 +73,7 @@ class Contents:
     """How many blocks may be requested at once."""
 
 
-class Source(Protocol):
+class BackupSource(Protocol):
     """A node that is being backed up. Every method may raise GarageLiteError."""
 
     @property
@@ -267,7 +267,7 @@ Change = Callable[[BackupRecord], BackupRecord]
 
 
 class LocalSource:
-    """A `Source` in this process."""
+    """A `BackupSource` in this process."""
 
     def __init__(
         self,
@@ -422,7 +422,7 @@ def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThr
 @contextlib.asynccontextmanager
 async def stopped_node(
     host: Host, config: Config, hostname: str, console_directory: str
-) -> AsyncIterator[Source]:
+) -> AsyncIterator[BackupSource]:
     """Use the files of a stopped node as a source. The caller must hold the node's lock."""
     async with threads(1) as (run, stack):
         with _explaining_errors():

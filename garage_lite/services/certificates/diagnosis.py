@@ -88,7 +88,7 @@ class Observations:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class DomainFinding:
     code: str
     """The suffix of the text that explains it."""
     level: Level
@@ -98,7 +98,7 @@ class Finding:
     """The address that the record should have."""
 
 
-class Record(NamedTuple):
+class DnsRecord(NamedTuple):
     name: str
     type: str
     value: str | None
@@ -111,15 +111,15 @@ def is_public(address: str) -> bool:
     return not any(found in network for network in (_SHARED, *_PRIVATE))
 
 
-def verdict(findings: Sequence[Finding]) -> Level:
+def verdict(findings: Sequence[DomainFinding]) -> Level:
     return max((each.level for each in findings), key=list(Level).index)
 
 
-def diagnose(seen: Observations) -> list[Finding]:
+def diagnose(seen: Observations) -> list[DomainFinding]:
     """Return at least one finding, the most serious first."""
     if seen.addresses is None:
-        return [Finding("resolver_failed", Level.UNKNOWN)]
-    found = [] if seen.addresses else [Finding("no_record", Level.PROBLEM)]
+        return [DomainFinding("resolver_failed", Level.UNKNOWN)]
+    found = [] if seen.addresses else [DomainFinding("no_record", Level.PROBLEM)]
     for address in seen.addresses:
         found += _of_address(seen, address)
     if seen.addresses:
@@ -129,24 +129,24 @@ def diagnose(seen: Observations) -> list[Finding]:
     return sorted(dict.fromkeys(found), key=lambda each: -list(Level).index(each.level))
 
 
-def _of_names(seen: Observations, addresses: Sequence[str]) -> Iterator[Finding]:
+def _of_names(seen: Observations, addresses: Sequence[str]) -> Iterator[DomainFinding]:
     if all(":" in address for address in addresses):
-        yield Finding("ipv6_only", Level.NOTE)
+        yield DomainFinding("ipv6_only", Level.NOTE)
     if seen.has_ipv6_failed:
-        yield Finding("ipv6_unresolved", Level.UNKNOWN)
+        yield DomainFinding("ipv6_unresolved", Level.UNKNOWN)
     if seen.wildcard_addresses is None:
         return
     if not seen.wildcard_addresses:
-        yield Finding("no_wildcard", Level.NOTE)
+        yield DomainFinding("no_wildcard", Level.NOTE)
     elif others := [each for each in seen.wildcard_addresses if each not in addresses]:
-        yield Finding("other_wildcard", Level.NOTE, others[0])
+        yield DomainFinding("other_wildcard", Level.NOTE, others[0])
 
 
-def _of_address(seen: Observations, address: str) -> Iterator[Finding]:
+def _of_address(seen: Observations, address: str) -> Iterator[DomainFinding]:
     replies = seen.replies[address]
     if untested := _ports(replies, Reply.UNTESTED):
         level = Level.NOTE if _are_optional(seen, address, untested) else Level.PROBLEM
-        yield Finding("port_unavailable", level, ports=untested)
+        yield DomainFinding("port_unavailable", level, ports=untested)
         if len(untested) == len(replies):
             return
     is_here = address in seen.own_addresses or Reply.HERE in replies.values()
@@ -155,53 +155,53 @@ def _of_address(seen: Observations, address: str) -> Iterator[Finding]:
     elif ":" in address and not is_here:
         expected = seen.public_ipv6 or ""
         code = "stale_ipv6" if expected else "needless_ipv6"
-        yield Finding(code, Level.PROBLEM, address, expected=expected)
+        yield DomainFinding(code, Level.PROBLEM, address, expected=expected)
     elif address in seen.own_addresses:
         if failed := _ports(replies, Reply.NONE, Reply.OTHER):
-            yield Finding("blocked_here", Level.PROBLEM, address, failed)
+            yield DomainFinding("blocked_here", Level.PROBLEM, address, failed)
         elif not untested:
-            yield Finding("own_address", Level.OK, address, tuple(replies))
+            yield DomainFinding("own_address", Level.OK, address, tuple(replies))
     elif is_here:
         yield from _of_router_with_loopback(seen, address)
     else:
         yield _of_unconfirmed_address(seen, address)
 
 
-def _of_private_address(seen: Observations, address: str, is_here: bool) -> Finding:
+def _of_private_address(seen: Observations, address: str, is_here: bool) -> DomainFinding:
     if not seen.uses_dns_challenge:
         code = "shared_address" if ip_address(address) in _SHARED else "private_address"
-        return Finding(code, Level.PROBLEM, address)
+        return DomainFinding(code, Level.PROBLEM, address)
     if is_here:
-        return Finding("private_here", Level.OK, address)
-    return Finding("private_elsewhere", Level.PROBLEM, address)
+        return DomainFinding("private_here", Level.OK, address)
+    return DomainFinding("private_elsewhere", Level.PROBLEM, address)
 
 
-def _of_router_with_loopback(seen: Observations, address: str) -> Iterator[Finding]:
+def _of_router_with_loopback(seen: Observations, address: str) -> Iterator[DomainFinding]:
     """One port leads here, so the router has NAT loopback and silence on the other one is real."""
     replies = seen.replies[address]
     if reached := _ports(replies, Reply.HERE):
-        yield Finding("reached", Level.OK, address, reached)
+        yield DomainFinding("reached", Level.OK, address, reached)
     for reply, code, level in (
         (Reply.NONE, "not_forwarded", Level.PROBLEM),
         (Reply.OTHER, "other_device", Level.UNKNOWN),
     ):
         if ports := _ports(replies, reply):
             is_optional = _are_optional(seen, address, ports)
-            yield Finding(code, Level.NOTE if is_optional else level, address, ports)
+            yield DomainFinding(code, Level.NOTE if is_optional else level, address, ports)
 
 
-def _of_unconfirmed_address(seen: Observations, address: str) -> Finding:
+def _of_unconfirmed_address(seen: Observations, address: str) -> DomainFinding:
     """A public IPv4 address that is not on an interface, and on which no port leads here."""
     replies = seen.replies[address]
     ports = tuple(replies)
     if address == seen.router_address:
-        return Finding("router_untested", Level.UNKNOWN, address, ports)
+        return DomainFinding("router_untested", Level.UNKNOWN, address, ports)
     if seen.public_ipv4 is not None:
-        return Finding("elsewhere", Level.PROBLEM, address, expected=seen.public_ipv4)
+        return DomainFinding("elsewhere", Level.PROBLEM, address, expected=seen.public_ipv4)
     if _is_behind_second_nat(seen):
         return _second_nat(seen)
     code = "other_server" if Reply.OTHER in replies.values() else "no_answer"
-    return Finding(code, Level.UNKNOWN, address, ports)
+    return DomainFinding(code, Level.UNKNOWN, address, ports)
 
 
 def _are_optional(seen: Observations, address: str, ports: tuple[int, ...]) -> bool:
@@ -213,18 +213,18 @@ def _is_behind_second_nat(seen: Observations) -> bool:
     return seen.router_address is not None and not is_public(seen.router_address)
 
 
-def _second_nat(seen: Observations) -> Finding:
+def _second_nat(seen: Observations) -> DomainFinding:
     address = seen.router_address or ""
     if ip_address(address) in _SHARED:
-        return Finding("carrier_nat", Level.PROBLEM, address)
-    return Finding("double_nat", Level.UNKNOWN, address)
+        return DomainFinding("carrier_nat", Level.PROBLEM, address)
+    return DomainFinding("double_nat", Level.UNKNOWN, address)
 
 
 def _ports(replies: Mapping[int, Reply], *wanted: Reply) -> tuple[int, ...]:
     return tuple(port for port, reply in replies.items() if reply in wanted)
 
 
-def records(seen: Observations) -> list[Record]:
+def records(seen: Observations) -> list[DnsRecord]:
     """Return the DNS records that the domain should have."""
     ipv4 = seen.public_ipv4
     if seen.uses_dns_challenge:
@@ -232,7 +232,7 @@ def records(seen: Observations) -> list[Record]:
         fallback = seen.lan_address if _is_behind_second_nat(seen) else None
         ipv4 = next((each for each in private if ":" not in each), ipv4 or fallback)
     names = (seen.domain, f"*.{seen.domain}")
-    found = [Record(name, "A", ipv4, False) for name in names]
+    found = [DnsRecord(name, "A", ipv4, False) for name in names]
     if seen.public_ipv6 is not None:
-        found += [Record(name, "AAAA", seen.public_ipv6, True) for name in names]
+        found += [DnsRecord(name, "AAAA", seen.public_ipv6, True) for name in names]
     return found

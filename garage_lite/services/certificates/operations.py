@@ -15,7 +15,7 @@ from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
 
 if TYPE_CHECKING:
-    from garage_lite.services.certificates.diagnosis import Finding, Observations
+    from garage_lite.services.certificates.diagnosis import DomainFinding, Observations
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.certificates.settings import HttpsSettings
 
@@ -178,7 +178,7 @@ async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-def _finding_json(finding: Finding, seen: Observations) -> dict[str, Any]:
+def _finding_json(finding: DomainFinding, seen: Observations) -> dict[str, Any]:
     message = translate(
         "en",
         f"domain.finding_{finding.code}",

@@ -96,6 +96,10 @@ class Pair:
         assert self.record.uploads == {}
 
 
+def user_metadata(head):
+    return {name: value for name, value in head.headers.items() if name.startswith("x-amz-meta-")}
+
+
 async def contents(client, bucket):
     found = {}
     async for page in client.list_objects(bucket):

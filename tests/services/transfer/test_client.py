@@ -17,6 +17,7 @@ from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
 from garage_lite.services.transfer.client.s3 import S3Client
 from tests.services.transfer import proxy as faults
+from tests.services.transfer.mirror_pair import user_metadata
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
 from tests.services.transfer.sample_keys import ODD_KEYS
 from tests.web.certificates import make_certificate
@@ -88,7 +89,7 @@ async def test_headers_tags_and_compressed_bytes_are_kept(w):
     etag = await w.client.put("bucket", "k", chunks(body[:5], body[5:]), len(body), headers)
     await w.client.put_tags("bucket", "k", [("a b", "c+d")])
     head = await w.client.head("bucket", "k", etag=etag)
-    assert (head.size, head.metadata) == (len(body), {"x-amz-meta-name": "é  b"})
+    assert (head.size, user_metadata(head)) == (len(body), {"x-amz-meta-name": "é  b"})
     assert await read(w.client, "k") == body
     assert await read(w.client, "k", start=2, end=7) == body[2:7]
     assert await w.client.get_tags("bucket", "k") == [("a b", "c+d")]
@@ -219,7 +220,7 @@ async def test_blanks_are_signed_as_they_are_if_the_server_insists(w):
 
 
 async def test_a_header_that_http_cannot_carry_is_refused(w):
-    with pytest.raises(errors.Refused, match="header"):
+    with pytest.raises(errors.RequestRejected, match="header"):
         await w.client.put("bucket", "k", b"", 0, {"x-amz-meta-a": "b\r\nc"})
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import stat
+from dataclasses import asdict
 
 import pytest
 from hypothesis import given
@@ -178,7 +179,7 @@ def test_the_report_is_bounded_and_survives_saving():
     assert (len(report.failures), len(report.notes)) == (FAILURES_MAX, NOTES_MAX)
     assert (report.failures[0].key, len(report.failures[0].message)) == ("bad ?", 1024)
     assert report.notes[0].count == 3 * FAILURES_MAX
-    assert Report.unpack(report.pack()) == report
+    assert Report.unpack(asdict(report)) == report
 
 
 async def test_the_time_left_follows_from_the_count_and_the_speed():

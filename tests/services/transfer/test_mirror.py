@@ -18,7 +18,7 @@ from garage_lite.services.transfer.mirror import record as records
 from garage_lite.services.transfer.mirror import service, uploads
 from garage_lite.services.transfer.mirror.destination import SOURCE_ETAG
 from tests.services.transfer import proxy as faults
-from tests.services.transfer.mirror_pair import p
+from tests.services.transfer.mirror_pair import p, user_metadata
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
 from tests.services.transfer.sample_keys import ODD_KEYS
 from tests.waiting import until_async
@@ -36,7 +36,7 @@ async def test_everything_is_copied_once(p):
     await p.assert_equal()
     for key in ("empty", "large"):
         here, there = await p.local.head("src", key), await p.remote.head("dst", key)
-        assert (there.etag, there.metadata) == (here.etag, here.metadata)
+        assert (there.etag, user_metadata(there)) == (here.etag, user_metadata(here))
     assert headers.items() <= (await p.remote.head("dst", "empty")).headers.items()
     assert await p.remote.get_tags("dst", "empty") == [("a b", "c+d")]
     assert (await p.run()).report.sum().unchanged == len(ODD_KEYS) + 2

@@ -14,7 +14,7 @@ from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.mirror import bandwidth
 from garage_lite.services.transfer.mirror.bandwidth import Pacer, normal_bandwidth
 from garage_lite.services.transfer.mirror.destination import part_spans
-from garage_lite.services.transfer.mirror.record import Record, Run, Settings
+from garage_lite.services.transfer.mirror.record import MirrorRecord, Run, Settings
 from garage_lite.web.admin.handlers.event_messages import message_of
 
 MINUTE = 60_000
@@ -22,7 +22,7 @@ HOUR = 60 * MINUTE
 
 
 def record(**options):
-    return Record(Settings("m", "00", Endpoint("host", "id", "secret"), "dst", **options), 0)
+    return MirrorRecord(Settings("m", "00", Endpoint("host", "id", "secret"), "dst", **options), 0)
 
 
 def test_schedule():
@@ -34,7 +34,7 @@ def test_schedule():
         one.end_run(Run(HOUR, error="no"), HOUR)
         assert one.next_run_ms(HOUR) == HOUR + pause * MINUTE
     assert one.next_run_ms(MINUTE) == MINUTE, "the clock was set back"
-    assert Record.unpack(json.loads(json.dumps(one.pack()))) == one
+    assert MirrorRecord.unpack(json.loads(json.dumps(one.pack()))) == one
     assert record(paused=True).next_run_ms(0) is None
 
 

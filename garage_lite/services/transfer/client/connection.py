@@ -145,7 +145,7 @@ class Connection:
         repeatable = request.method != "HEAD" and isinstance(request.body, bytes)
         if repeatable or request.bucket in self._routes:
             return
-        with suppress(errors.Denied, errors.Missing, errors.Unsupported, errors.Refused):
+        with suppress(errors.Denied, errors.Missing, errors.Unsupported, errors.RequestRejected):
             await self.fetch(Request("GET", request.bucket, query={"location": ""}))
 
     async def _fetch_once(self, request: Request) -> Reply:
@@ -251,7 +251,9 @@ class Connection:
             # aiohttp's errors hold the request's headers, so they are not chained.
             raise connection_error(host, error) from None
         except ValueError:
-            raise errors.Refused("A header has characters that HTTP cannot carry.") from None
+            raise errors.RequestRejected(
+                "A header has characters that HTTP cannot carry."
+            ) from None
         finally:
             if isinstance(data, Upload):
                 await data.stop()

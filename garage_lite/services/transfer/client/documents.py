@@ -73,11 +73,6 @@ class Head:
         """In whole seconds. Listings are more precise."""
         return http_time_ms(self.headers.get("last-modified", ""))
 
-    @property
-    def metadata(self) -> dict[str, str]:
-        """The user metadata, with the prefix `x-amz-meta-` in its names."""
-        return {n: value for n, value in self.headers.items() if n.startswith("x-amz-meta-")}
-
 
 def _number(text: str) -> int | None:
     return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else None

@@ -9,7 +9,7 @@ RemoteError               `temporary` says whether the same request may succeed 
   Missing                 BucketMissing
   Changed                 a precondition failed
   Unsupported
-  Refused                 any other 4xx
+  RequestRejected                 any other 4xx
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ class Unsupported(RemoteError):
     """The server does not implement the request."""
 
 
-class Refused(RemoteError):
+class RequestRejected(RemoteError):
     """The server refuses the request."""
 
 
@@ -134,8 +134,8 @@ _BY_CODE: Final[dict[str, type[RemoteError]]] = {
     "InternalError": ServerFailed,
     "OperationAborted": ServerFailed,
     "NotImplemented": Unsupported,
-    "QuotaExceeded": Refused,
-    "InvalidObjectState": Refused,
+    "QuotaExceeded": RequestRejected,
+    "InvalidObjectState": RequestRejected,
 }
 _BY_STATUS: Final[dict[int, type[RemoteError]]] = {
     401: Denied,
@@ -146,7 +146,7 @@ _BY_STATUS: Final[dict[int, type[RemoteError]]] = {
     412: Changed,
     429: Throttled,
     501: Unsupported,
-    507: Refused,
+    507: RequestRejected,
 }
 _PHRASES: Final[dict[type[RemoteError], str]] = {
     BadCredentials: "does not accept the access key or its secret",
@@ -155,7 +155,7 @@ _PHRASES: Final[dict[type[RemoteError], str]] = {
     ClockSkewed: "refuses the request because its clock and this node's clock differ",
     Denied: "denies access",
     Missing: "did not find it",
-    Refused: "refuses the request",
+    RequestRejected: "refuses the request",
     ServerFailed: "failed to handle the request",
     Throttled: "is throttling requests",
     Unsupported: "does not support the request",
@@ -174,8 +174,8 @@ def error_of_response(
     """Classify an error response. `skewed` says that its Date is far from this node's time."""
     kind = _BY_CODE.get(code) or _BY_STATUS.get(status)
     if kind is None:
-        kind = Refused if 400 <= status < 500 else ServerFailed
-    if skewed and status in (400, 403) and kind in (Denied, Refused):
+        kind = RequestRejected if 400 <= status < 500 else ServerFailed
+    if skewed and status in (400, 403) and kind in (Denied, RequestRejected):
         kind = ClockSkewed
     elif kind is Denied and message.startswith(
         ("Forbidden: No such key", "Forbidden: Invalid sig")

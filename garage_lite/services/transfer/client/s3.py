@@ -196,7 +196,7 @@ class S3Client:
             query = _given({"list-type": "2", "prefix": prefix, **position})
             try:
                 return await self._page(bucket, query, "ListBucketResult")
-            except (errors.Unsupported, errors.Refused):
+            except (errors.Unsupported, errors.RequestRejected):
                 if token:
                     raise
         query = _given({"prefix": prefix, "marker": after})
@@ -283,7 +283,7 @@ class S3Client:
             body = xml.document("CreateBucketConfiguration", constraint)
         try:
             await self._connection.fetch(Request("PUT", bucket, body=body))
-        except errors.Refused as error:
+        except errors.RequestRejected as error:
             if error.code != "BucketAlreadyOwnedByYou":
                 raise
 
@@ -308,7 +308,7 @@ class S3Client:
         """Return the Server header, or "" if there is none or the request is refused."""
         try:
             reply = await self._connection.fetch(Request("GET", bucket, query={"location": ""}))
-        except (errors.Denied, errors.Missing, errors.Unsupported, errors.Refused):
+        except (errors.Denied, errors.Missing, errors.Unsupported, errors.RequestRejected):
             return ""
         return reply.headers.get("server", "")
 

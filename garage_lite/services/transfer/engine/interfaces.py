@@ -84,7 +84,7 @@ class Details(NamedTuple):
     lock: VersionLock = NO_LOCK
 
 
-class Source(Protocol):
+class TransferSource(Protocol):
     """One bucket to copy from. Every method raises TransferError."""
 
     def listing(self) -> AsyncGenerator[History, None]:
@@ -129,7 +129,7 @@ class Destination(Protocol):
     """One bucket to copy to. Every method raises TransferError."""
 
     def listing(self) -> AsyncGenerator[History, None]:
-        """Like `Source.listing`."""
+        """Like `TransferSource.listing`."""
         ...
 
     async def lookup(self, key: str) -> History: ...
@@ -139,7 +139,7 @@ class Destination(Protocol):
         ...
 
     async def store(
-        self, source: Source, wanted: History, found: History, transfer: KeyTransfer
+        self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
         """Copy a key. Return the size of what was copied, or None if nothing had to be.
 

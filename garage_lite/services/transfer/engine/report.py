@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 FAILURES_MAX: Final = 100
@@ -39,7 +39,7 @@ class Counts:
         return self.copied + self.unchanged + self.conflicts + self.failed + self.gone
 
     def progress_text(self) -> str:
-        return f"{self.done}/{'?' if self.total is None else self.total} objects"
+        return f"{self.done}/{'?' if self.total is None else self.total}"
 
     def to_json(self) -> dict[str, int | None]:
         return {
@@ -115,12 +115,9 @@ class Report:
             summed[name] = None if None in values else sum(values)
         return Counts(**summed)
 
-    def pack(self) -> dict[str, Any]:
-        return asdict(self)
-
     @classmethod
     def unpack(cls, data: dict[str, Any]) -> Report:
-        """Raises LookupError, TypeError or AttributeError if `data` is not from `pack`."""
+        """Raises LookupError, TypeError or AttributeError if `data` is not from `asdict`."""
         return cls(
             {name: Counts(**counts) for name, counts in data["buckets"].items()},
             [KeyMessage(**each) for each in data["failures"]],

@@ -20,8 +20,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     ObjectConflict,
     ObjectError,
     ObjectGone,
-    Source,
     TemporaryError,
+    TransferSource,
 )
 from garage_lite.services.transfer.engine.merge import Pair, pairs, without_repeats
 from garage_lite.services.transfer.engine.report import Counts, Report
@@ -46,7 +46,7 @@ class RunOptions:
     """Called with each key that the destination lists and the source has not listed so far."""
 
 
-async def count_source(source: Source, report: Report, bucket: str) -> None:
+async def count_source(source: TransferSource, report: Report, bucket: str) -> None:
     """List the source to fill in the bucket's totals. Raises TransferError."""
     total = size = 0
     async with aclosing(source.listing()) as listing, aclosing(without_repeats(listing)) as unique:
@@ -59,7 +59,11 @@ async def count_source(source: Source, report: Report, bucket: str) -> None:
 
 
 async def copy_bucket(
-    source: Source, destination: Destination, report: Report, bucket: str, options: RunOptions
+    source: TransferSource,
+    destination: Destination,
+    report: Report,
+    bucket: str,
+    options: RunOptions,
 ) -> bool:
     """Copy what differs, and record the outcome of every key in the report under `bucket`.
 
@@ -104,7 +108,7 @@ class _KeyTransfer:
 class _Run:
     def __init__(
         self,
-        source: Source,
+        source: TransferSource,
         destination: Destination,
         report: Report,
         bucket: str,

@@ -12,8 +12,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     KeyTransfer,
     ObjectError,
-    Source,
     TemporaryError,
+    TransferSource,
 )
 from garage_lite.services.transfer.importing.plan import parse_etag
 
@@ -25,7 +25,7 @@ class SourceBody:
     digests: frozenset[DigestSpec] = frozenset()
 
     def __init__(
-        self, source: Source, entry: Entry, start: int, end: int, transfer: KeyTransfer
+        self, source: TransferSource, entry: Entry, start: int, end: int, transfer: KeyTransfer
     ) -> None:
         self.size = end - start
         self.verify: Callable[[bytes], None] | None = None

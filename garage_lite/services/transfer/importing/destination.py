@@ -37,9 +37,9 @@ from garage_lite.services.transfer.engine.interfaces import (
     ObjectChanged,
     ObjectConflict,
     ObjectError,
-    Source,
     TemporaryError,
     TransferError,
+    TransferSource,
 )
 from garage_lite.services.transfer.engine.report import Report
 from garage_lite.services.transfer.engine.retry import retry
@@ -169,7 +169,7 @@ class LocalDestination:
         )
 
     async def store(
-        self, source: Source, wanted: History, found: History, transfer: KeyTransfer
+        self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
         key = wanted[0].key
         _check_key(key)
@@ -205,7 +205,11 @@ class LocalDestination:
                 raise ObjectConflict(_CONFLICT)
 
     async def _copy_missing(
-        self, source: Source, plan: Plan, current: ObjectVersion | None, transfer: KeyTransfer
+        self,
+        source: TransferSource,
+        plan: Plan,
+        current: ObjectVersion | None,
+        transfer: KeyTransfer,
     ) -> int:
         """Copy in order. An old version that fails does not keep the newer ones out."""
         failure: TransferError | None = None
@@ -248,7 +252,7 @@ class LocalDestination:
         await self._locally(remove)
 
     async def _update_details(
-        self, source: Source, entry: Entry, here: Entry, transfer: KeyTransfer
+        self, source: TransferSource, entry: Entry, here: Entry, transfer: KeyTransfer
     ) -> bool:
         """Give an imported version the source's tags and lock. Return whether anything changed.
 

@@ -219,7 +219,7 @@ class ImportJob:
             return False
         except remote.BadCredentials:
             raise
-        except (remote.Denied, remote.Refused):
+        except (remote.Denied, remote.RequestRejected):
             return None
         return _VERSIONED.search(body or b"") is not None
 

@@ -133,7 +133,7 @@ async def _buckets(
         for name in names:
             try:
                 await anext(client.list_objects(name, any_order=True), None)
-            except (errors.Missing, errors.Denied, errors.Refused) as error:
+            except (errors.Missing, errors.Denied, errors.RequestRejected) as error:
                 raise InvalidArgument(f"Bucket {errors.quoted(name)}: {error.message}") from error
         if names:
             return names

@@ -67,7 +67,7 @@ def remote_errors(otherwise: type[TransferError]) -> Iterator[None]:
 
 
 class RemoteSource:
-    """See `engine.interfaces.Source`."""
+    """See `engine.interfaces.TransferSource`."""
 
     def __init__(
         self, clients: Clients, bucket: str, versions: bool, note: Callable[[str, str], None]
@@ -127,7 +127,7 @@ class RemoteSource:
                 raise
             except (errors.Changed, errors.Missing) as error:
                 raise ObjectChanged(error.message) from error
-            except errors.Refused as error:
+            except errors.RequestRejected as error:
                 if error.status == 416:  # The object has become shorter.
                     raise ObjectChanged(error.message) from error
                 raise
@@ -185,7 +185,7 @@ class RemoteSource:
                 part_number=number,
                 etag=entry.etag,
             )
-        except (errors.Refused, errors.Unsupported, errors.NotS3, errors.Missing):
+        except (errors.RequestRejected, errors.Unsupported, errors.NotS3, errors.Missing):
             return 0
         return head.length or 0
 

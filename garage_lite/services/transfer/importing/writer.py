@@ -36,8 +36,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     KeyTransfer,
     ObjectChanged,
     ObjectError,
-    Source,
     TemporaryError,
+    TransferSource,
 )
 from garage_lite.services.transfer.importing.content import EtagCheck, SourceBody
 from garage_lite.services.transfer.importing.plan import parse_etag
@@ -117,7 +117,7 @@ class VersionWriter:
     """Copies one entry."""
 
     def __init__(
-        self, target: WriteTarget, source: Source, entry: Entry, transfer: KeyTransfer
+        self, target: WriteTarget, source: TransferSource, entry: Entry, transfer: KeyTransfer
     ) -> None:
         self._target = target
         self._source = source
@@ -235,7 +235,9 @@ class VersionWriter:
             log.warning("An unfinished upload is left for the next import to abort: %s", error)
 
 
-async def headers_of(source: Source, entry: Entry, transfer: KeyTransfer) -> Mapping[str, str]:
+async def headers_of(
+    source: TransferSource, entry: Entry, transfer: KeyTransfer
+) -> Mapping[str, str]:
     """Return an entry's headers by reading at most one byte. Not every server reports tags in a
     HEAD response."""
     body = SourceBody(source, entry, 0, min(entry.size, 1), transfer)

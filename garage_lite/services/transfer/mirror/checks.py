@@ -11,7 +11,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.s3 import S3Client
-from garage_lite.services.transfer.engine.interfaces import Source
+from garage_lite.services.transfer.engine.interfaces import TransferSource
 from garage_lite.services.transfer.mirror.record import Settings
 
 PROBE_KEY: Final = "garage-lite-write-test"
@@ -44,7 +44,7 @@ async def prepare_bucket(
     return False
 
 
-async def refuse_wiping(client: S3Client, settings: Settings, source: Source) -> None:
+async def refuse_wiping(client: S3Client, settings: Settings, source: TransferSource) -> None:
     """Refuse to propagate deletions from an empty bucket, which probably awaits its restore."""
     async with (
         aclosing(source.listing()) as here,

@@ -40,13 +40,13 @@ from garage_lite.services.transfer.engine.interfaces import (
     KeyTransfer,
     ObjectConflict,
     ObjectError,
-    Source,
     TemporaryError,
     TransferError,
+    TransferSource,
 )
 from garage_lite.services.transfer.mirror.bandwidth import Pacer
 from garage_lite.services.transfer.mirror.names import as_path
-from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, Record, Settings
+from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, MirrorRecord, Settings
 from garage_lite.services.transfer.mirror.uploads import Uploads
 from garage_lite.web.s3.protocol.headers import STORED
 
@@ -94,7 +94,7 @@ def _comparable(headers: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-async def _has(source: Source, key: str, transfer: KeyTransfer) -> bool:
+async def _has(source: TransferSource, key: str, transfer: KeyTransfer) -> bool:
     return bool(await transfer.retry(partial(source.lookup, key)))
 
 
@@ -106,7 +106,7 @@ class _OtherEtag(Exception):
 class _Copy:
     """One object on its way."""
 
-    source: Source
+    source: TransferSource
     entry: Entry
     transfer: KeyTransfer
     key: str
@@ -133,7 +133,7 @@ class RemoteDestination:
     def __init__(
         self,
         client: S3Client,
-        record: Record,
+        record: MirrorRecord,
         uploads: Uploads,
         pacer: Pacer,
         doubt: Callable[[], Awaitable[str | None]],
@@ -168,7 +168,12 @@ class RemoteDestination:
         if type(error) is errors.Denied:  # A policy or a lock may concern only some keys.
             self._denials += 1
             return (ObjectError if self._denials < _DENIALS_MAX else FatalError)(error.message)
-        if type(error) in (errors.Refused, errors.Unsupported, errors.Missing, errors.NotS3):
+        if type(error) in (
+            errors.RequestRejected,
+            errors.Unsupported,
+            errors.Missing,
+            errors.NotS3,
+        ):
             return ObjectError(error.message)
         return FatalError(error.message)
 
@@ -217,7 +222,7 @@ class RemoteDestination:
         return same and here.mtime_ms < self._record.compared_ms
 
     async def store(
-        self, source: Source, wanted: History, found: History, transfer: KeyTransfer
+        self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
         copy = await transfer.retry(partial(self._prepare, source, wanted[0], transfer))
         size = copy.entry.size
@@ -268,7 +273,7 @@ class RemoteDestination:
             return None
         return await self._retry(copy.transfer, partial(self._head, copy.key))
 
-    async def _prepare(self, source: Source, entry: Entry, transfer: KeyTransfer) -> _Copy:
+    async def _prepare(self, source: TransferSource, entry: Entry, transfer: KeyTransfer) -> _Copy:
         async with source.open(entry, (0, 0)) as content:
             headers = dict(content.headers)
         tags = [(tag.key, tag.value) for tag in (await source.details(entry, headers)).tags]

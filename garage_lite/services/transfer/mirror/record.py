@@ -76,7 +76,7 @@ class Run:
 
 
 @dataclass(slots=True)
-class Record:
+class MirrorRecord:
     settings: Settings
     since_ms: int
     """When the mirror was created or resumed."""
@@ -133,7 +133,7 @@ class Record:
         return asdict(self)
 
     @classmethod
-    def unpack(cls, data: dict[str, Any]) -> Record:
+    def unpack(cls, data: dict[str, Any]) -> MirrorRecord:
         """Raises LookupError, TypeError, AttributeError or InvalidArgument for other data."""
         settings, run = data["settings"], data["last_run"]
         settings = Settings(**settings | {"endpoint": Endpoint(**settings["endpoint"])})

@@ -19,8 +19,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
     ObjectError,
-    Source,
     TemporaryError,
+    TransferSource,
 )
 from garage_lite.services.transfer.engine.merge import Pair, pairs
 from garage_lite.services.transfer.engine.report import FAILURES_MAX, Report
@@ -45,7 +45,7 @@ class Review:
 
     def __init__(
         self,
-        source: Source,
+        source: TransferSource,
         destination: RemoteDestination,
         settings: Settings,
         run: Run,

@@ -29,7 +29,7 @@ from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, co
 from garage_lite.services.transfer.mirror.bandwidth import Limit, Pacer
 from garage_lite.services.transfer.mirror.checks import check_writing, prepare_bucket, refuse_wiping
 from garage_lite.services.transfer.mirror.destination import RemoteDestination, RestoreCheck
-from garage_lite.services.transfer.mirror.record import Record, Run, Settings
+from garage_lite.services.transfer.mirror.record import MirrorRecord, Run, Settings
 from garage_lite.services.transfer.mirror.review import Review
 from garage_lite.services.transfer.mirror.source import LocalSource
 from garage_lite.services.transfer.mirror.uploads import Uploads
@@ -73,7 +73,7 @@ class Mirror:
 
     scheduler: Scheduler
 
-    def __init__(self, record: Record) -> None:
+    def __init__(self, record: MirrorRecord) -> None:
         self.record = record
         self.run: Run | None = None
         """The run in progress."""
@@ -99,9 +99,6 @@ class Mirrors:
         self.damaged: set[str] = set()
         """The mirrors whose files cannot be understood."""
 
-    def now_ms(self) -> int:
-        return self._clock.now_ms()
-
     async def start(self) -> Mirrors:
         try:
             documents = await self._files.load()
@@ -110,7 +107,7 @@ class Mirrors:
             raise StorageFailed(f"{directory} cannot be read: {error.strerror}.") from error
         for name, document in documents.items():
             try:
-                self._launch(name, Record.unpack(document))
+                self._launch(name, MirrorRecord.unpack(document))
             except (LookupError, TypeError, AttributeError, InvalidArgument):
                 log.error("Mirror %s cannot run. %s", name, _DAMAGED)
                 self.damaged.add(name)
@@ -132,7 +129,7 @@ class Mirrors:
         """Return the name of each mirror that is behind, and the reason."""
         found = dict.fromkeys(self.damaged, _DAMAGED)
         for name, mirror in self.by_name.items():
-            if mirror.record.is_behind(self.now_ms()):
+            if mirror.record.is_behind(self._clock.now_ms()):
                 last = mirror.record.last_run
                 found[name] = (last and last.error) or "No run has finished in time."
         return sorted(found.items())
@@ -163,7 +160,7 @@ class Mirrors:
                         " prefix."
                     )
             await self._check(settings, is_new=True)
-            record = Record(settings, self.now_ms())
+            record = MirrorRecord(settings, self._clock.now_ms())
             await self._save(record)
             return self._launch(settings.name, record)
 
@@ -187,7 +184,7 @@ class Mirrors:
                     await mirror.stop()
                 record.settings, record.requested = new, record.requested or restart
                 if old.paused and not new.paused:
-                    record.since_ms = self.now_ms()
+                    record.since_ms = self._clock.now_ms()
                 await self._save(record)
             except StorageFailed:
                 record.settings, (record.requested, record.since_ms) = old, before
@@ -225,7 +222,7 @@ class Mirrors:
             self.damaged.discard(name)
             return sorted(self.by_name.pop(name).record.uploads) if mirror else []
 
-    async def _abort_uploads(self, record: Record) -> None:
+    async def _abort_uploads(self, record: MirrorRecord) -> None:
         if record.uploads:
             with suppress(GarageLiteError, TimeoutError):  # The record keeps what is left.
                 async with (
@@ -252,7 +249,7 @@ class Mirrors:
         except TimeoutError as error:
             raise InvalidArgument(f"{settings.endpoint.host} does not respond.") from error
 
-    async def _save(self, record: Record) -> None:
+    async def _save(self, record: MirrorRecord) -> None:
         try:
             await self._files.save(record.settings.name, record.pack())
         except OSError as error:
@@ -260,7 +257,7 @@ class Mirrors:
 
     # --- runs
 
-    def _launch(self, name: str, record: Record) -> Mirror:
+    def _launch(self, name: str, record: MirrorRecord) -> Mirror:
         mirror = self.by_name[name] = Mirror(record)
         mirror.scheduler = Scheduler(self._services.runner, partial(self._next_job, mirror))
         mirror.scheduler.start()
@@ -268,7 +265,7 @@ class Mirrors:
 
     async def _next_job(self, mirror: Mirror, now_ms: int | None) -> Job | float:
         if now_ms is None and mirror.record.requested:
-            now_ms = self.now_ms()
+            now_ms = self._clock.now_ms()
         if now_ms is None or (due_ms := mirror.record.next_run_ms(now_ms)) is None:
             return POLL_SECONDS
         if due_ms > now_ms:
@@ -282,7 +279,7 @@ class Mirrors:
             f"Mirror {mirror.record.settings.name}",
             partial(self._run_once, mirror),
             partial(self._finish, mirror),
-            progress=lambda: mirror.run.report.sum().progress_text() if mirror.run else "waiting",
+            progress=lambda: mirror.run.report.sum().progress_text() if mirror.run else "",
             sample=sample,
             expected=(TransferError,),
         )
@@ -290,7 +287,11 @@ class Mirrors:
     async def _run_once(self, mirror: Mirror) -> None:
         """A run that is interrupted is still due after a restart."""
         async with self._slots:
-            mirror.run, mirror.estimate, mirror.run_again = Run(self.now_ms()), Estimate(), False
+            mirror.run, mirror.estimate, mirror.run_again = (
+                Run(self._clock.now_ms()),
+                Estimate(),
+                False,
+            )
             await self._copy(mirror.record, mirror.run)
 
     async def _finish(self, mirror: Mirror, _: JobState, error: str | None) -> None:
@@ -300,7 +301,7 @@ class Mirrors:
         counts = run.report.sum()
         if run.error is not None and record.settings.delete and not counts.deleted:
             run.error += " Nothing was deleted at the destination."
-        record.end_run(run, self.now_ms())
+        record.end_run(run, self._clock.now_ms())
         record.requested = mirror.run_again
         if run.error is not None:
             log.warning("Mirror %s failed: %s", name, run.error)
@@ -308,7 +309,7 @@ class Mirrors:
             log.info("Mirror %s copied %d and deleted %d", name, counts.copied, counts.deleted)
         await self._save(record)
 
-    async def _copy(self, record: Record, run: Run) -> None:
+    async def _copy(self, record: MirrorRecord, run: Run) -> None:
         services, settings, report = self._services, record.settings, run.report
         source = self._source(settings)
         pacer = Pacer([(partial(self._rate, record), TokenBucket()), *services.limits])
@@ -334,7 +335,7 @@ class Mirrors:
         bucket = BucketId(bytes.fromhex(settings.bucket_id))
         return LocalSource(self._services.storage, self._services.catalog, bucket)
 
-    def _rate(self, record: Record) -> int:
+    def _rate(self, record: MirrorRecord) -> int:
         if record.settings.bandwidth == "0":
             return 0
         minute = self._services.minute_of_day(self._clock.now_us())

@@ -52,7 +52,7 @@ def _changed_ms(version: ObjectVersion) -> int:
 
 
 class LocalSource:
-    """See `interfaces.Source`. A deleted bucket is an error, and never looks like an empty one."""
+    """A `TransferSource`. A deleted bucket is an error, and never looks like an empty one."""
 
     def __init__(self, storage: Storage, catalog: CatalogCache, bucket: BucketId) -> None:
         self._tables = storage.tables

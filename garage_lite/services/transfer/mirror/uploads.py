@@ -14,7 +14,7 @@ from typing import Final
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.services.transfer.engine.interfaces import FatalError
-from garage_lite.services.transfer.mirror.record import Record
+from garage_lite.services.transfer.mirror.record import MirrorRecord
 
 UNFINISHED_MAX: Final = 100
 ABORT_SECONDS: Final = 2.0
@@ -23,7 +23,7 @@ ABORT_SECONDS: Final = 2.0
 
 class Uploads:
     def __init__(
-        self, client: S3Client, record: Record, save: Callable[[], Awaitable[None]]
+        self, client: S3Client, record: MirrorRecord, save: Callable[[], Awaitable[None]]
     ) -> None:
         self._client = client
         self._bucket = record.settings.remote_bucket
@@ -70,7 +70,7 @@ class Uploads:
 
     async def _listed(self, key: str) -> list[str]:
         found: list[str] = []
-        with suppress(errors.Denied, errors.Unsupported, errors.Refused, errors.Missing):
+        with suppress(errors.Denied, errors.Unsupported, errors.RequestRejected, errors.Missing):
             async for each in self._client.list_uploads(self._bucket, key):
                 if each.key == key and len(found) < UNFINISHED_MAX:
                     found.append(each.upload_id)

@@ -34,7 +34,7 @@ class GarageTakeover:
     async def load(self) -> None:
         """Read the list of buckets, and check that it belongs to the server of the S3 key."""
         if self._source_key_id not in await self.admin.key_ids():
-            raise errors.Refused(
+            raise errors.RequestRejected(
                 f"The Admin API does not know the access key {self._source_key_id}, so it belongs "
                 "to a different server from the S3 address."
             )

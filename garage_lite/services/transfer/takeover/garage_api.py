@@ -128,7 +128,7 @@ class GarageAdmin:
             try:
                 body = await self._backoff.run(partial(self._get, f"/v2/{operation}", query))
                 self._version = 2
-            except (errors.Refused, errors.Missing):
+            except (errors.RequestRejected, errors.Missing):
                 if self._version == 2:
                     raise
         if body is None:

@@ -69,7 +69,7 @@ async def read_settings(client: S3Client, bucket: str) -> SourceSettings:
             raise
         except errors.Denied:
             found.refused[name] = "The source denies access. Use a key that owns the bucket."
-        except (errors.Refused, errors.ResponseTooLarge, errors.NotS3) as error:
+        except (errors.RequestRejected, errors.ResponseTooLarge, errors.NotS3) as error:
             found.refused[name] = error.message
     return found
 
