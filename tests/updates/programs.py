@@ -13,6 +13,7 @@ import hashlib
 import http.client
 import os
 import re
+import select
 import shutil
 import signal
 import subprocess
@@ -32,7 +33,7 @@ from garage_lite.updates.program import own_architecture
 from selftest import family, found
 from tests.cluster.processes import ClusterNode
 from tests.e2e.conftest import ConsoleNode
-from tests.process import NodeProcess
+from tests.process import STOP_SECONDS_MAX, NodeProcess
 from tests.waiting import until
 
 ROOT = Path(__file__).parent.parent.parent
@@ -170,10 +171,14 @@ class ProgramNode(NodeProcess):
 
     def kill(self) -> None:
         """Kill all of the node's processes at once, as a power failure would."""
-        if self.process is not None:
-            for process in family(self.process.pid):
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(process, signal.SIGKILL)
+        handles = []
+        for process in family(self.process.pid) if self.process else ():
+            with contextlib.suppress(ProcessLookupError):
+                handles.append(os.pidfd_open(process))
+                os.kill(process, signal.SIGKILL)
+        for handle in handles:
+            select.select([handle], [], [], STOP_SECONDS_MAX)  # readable once the process has ended
+            os.close(handle)
         super().kill()
 
     def version(self) -> str:

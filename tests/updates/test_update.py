@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -128,7 +127,6 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
         found = decode(record.read_bytes())
         assert found is not None and (found.stage, found.tries) == (UpdateStage.TRIED, tries)
         node.kill()
-        time.sleep(0.1)
     node.start()
     assert node.running_version() == OLD
     found = decode(record.read_bytes())

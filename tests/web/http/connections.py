@@ -50,5 +50,4 @@ class Gate:
         monkeypatch.setattr(Endpoint, "serve", serve)
 
     async def until_entered(self, count: int) -> None:
-        async with asyncio.timeout(10):
-            await until_async(lambda: self.entered >= count)
+        await until_async(lambda: self.entered >= count)

@@ -202,7 +202,7 @@ async def test_a_disconnect_cancels_the_request(
     gate = Gate(monkeypatch)
     async with S3World(tmp_path) as w:
         whole, cut = await w.wire(), await w.wire()
-        await asyncio.sleep(0.02)
+        await until_async(lambda: len(w.server._web_server.connections) == 2)
         await whole.send(signed(w, "GET", "/bucket/k"))
         await cut.send(signed(w, "PUT", "/bucket/k", b"x" * 9)[:-3])
         await gate.until_entered(2)
@@ -275,7 +275,7 @@ async def test_stopping_drains_what_is_under_way(
     gate = Gate(monkeypatch)
     async with S3World(tmp_path) as w:
         idle, whole, cut = await w.wire(), await w.wire(), await w.wire()
-        await asyncio.sleep(0.02)
+        await until_async(lambda: len(w.server._web_server.connections) == 3)
         await whole.send(signed(w, "GET", "/bucket/k"))
         await cut.send(signed(w, "PUT", "/none/k", b"x" * 9)[:-3])
         await gate.until_entered(2)
@@ -347,7 +347,7 @@ async def test_stopping_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Monke
     gate = Gate(monkeypatch)
     async with S3World(tmp_path) as w:
         wire = await w.wire()
-        await asyncio.sleep(0.02)
+        await until_async(lambda: len(w.server._web_server.connections) == 1)
         await wire.send(signed(w, "GET", "/bucket/k"))
         await gate.until_entered(1)
         async with asyncio.timeout(3):

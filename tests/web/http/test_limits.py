@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import resource
+import select
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -28,6 +29,7 @@ from tests.web.world import S3World, Wire
 PLACES: Final = 4
 LINE: Final = b"x-padding: " + b"a" * 4000 + b"\r\n"
 Connect = Callable[..., Awaitable[Wire]]
+UntilRead = Callable[[Wire], Awaitable[object]]
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.usefixtures("http_handler")]
 
@@ -41,13 +43,37 @@ async def w(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[S3
 
 
 @pytest.fixture
-async def connect(w: S3World) -> AsyncIterator[Connect]:
+def until_read(monkeypatch: pytest.MonkeyPatch) -> UntilRead:
+    """Provide a wait that ends once a listener has read what a client sent, or reads no more."""
+    accepted: dict[Any, Any] = {}
+    enter = limits.BoundedServer.enter
+
+    def record(server: Any, connection: Any, transport: Any) -> None:
+        accepted[transport.get_extra_info("peername")] = transport
+        enter(server, connection, transport)
+
+    def has_read(wire: Wire) -> bool:
+        transport = accepted.get(wire.writer.get_extra_info("sockname"))
+        if transport is None:
+            return False
+        if not transport.is_reading():
+            return True
+        unread = select.poll()
+        unread.register(transport.get_extra_info("socket"), select.POLLIN)
+        return not unread.poll(0)
+
+    monkeypatch.setattr(limits.BoundedServer, "enter", record)
+    return lambda wire: until_async(lambda: has_read(wire))
+
+
+@pytest.fixture
+async def connect(w: S3World, until_read: UntilRead) -> AsyncIterator[Connect]:
     wires: list[Wire] = []
 
     async def one(sent: bytes = b"", host: str = "127.0.0.1", port: int = w.port) -> Wire:
         wires.append(Wire(*await asyncio.open_connection("127.0.0.1", port, local_addr=(host, 0))))
         wires[-1].writer.write(sent)
-        await asyncio.sleep(0.02)
+        await until_read(wires[-1])
         return wires[-1]
 
     yield one
@@ -77,25 +103,27 @@ async def test_bad_trailers_are_refused_at_once(w: S3World, connect: Connect, re
     assert (await w.call("GET", "/bucket/k")).status == 404
 
 
-async def test_each_request_may_have_big_headers(w: S3World, connect: Connect) -> None:
+async def test_each_request_may_have_big_headers(
+    w: S3World, connect: Connect, until_read: UntilRead
+) -> None:
     wire = await connect()
     for _ in range(5):
         await wire.send(signed(w, "GET", "/bucket")[:-2] + 3 * LINE)
-        await asyncio.sleep(0.02)
+        await until_read(wire)
         await wire.send(b"\r\n")
         assert (await wire.answer()).status == 200
 
 
 @FAST_PATH_ONLY
 async def test_few_requests_wait_and_all_are_answered(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, until_read: UntilRead
 ) -> None:
     gate = Gate(monkeypatch)
     async with S3World(tmp_path) as w:
         wire = await w.wire()
         for _ in range(10):
             await wire.send(signed(w, "GET", "/"))
-            await asyncio.sleep(0.02)
+            await until_read(wire)
         (connection,) = w.server._web_server.connections
         assert len(connection._messages) == http_connection.WAITING_REQUESTS_MAX
         gate.opened.set()
@@ -112,7 +140,7 @@ async def test_a_client_that_reads_no_responses_is_paused_and_then_evicted(
     transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * KIB)
     deaf.writer.write(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n" * 100_000)
     await until_async(lambda: connection.writing_paused)
-    await asyncio.sleep(1)
+    await asyncio.sleep(1)  # the buffer must not grow meanwhile
     assert transport.get_write_buffer_size() < limits.WRITE_BUFFER_BYTES + KIB
     for _ in range(PLACES - 1):
         await connect(begun_put(w))
@@ -186,7 +214,6 @@ async def test_big_documents_share_a_bound(
 
 async def test_the_kernel_queues_little_for_a_client(w: S3World, connect: Connect) -> None:
     await connect()
-    await until_async(lambda: bool(w.server._web_server.connections))
     connection: Any = w.server._web_server.connections[0]
     accepted = connection.transport.get_extra_info("socket")
     limit = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT)

@@ -15,6 +15,7 @@ import pytest_asyncio
 from garage_lite.core.limits import K2V_JSON_BYTES_MAX, K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.k2v import decode_token, encode_token
+from tests.waiting import until_async
 from tests.web.k2v.world import BUCKET, TOKEN, Answer, K2vWorld
 
 HERE = f"/{BUCKET}/pk"
@@ -31,6 +32,10 @@ def b64(value: bytes) -> str:
 
 
 # --- one item
+
+
+async def until_polling(w: K2vWorld) -> None:
+    await until_async(lambda: w.node.k2v._polls._polls)
 
 
 async def test_insert_read_overwrite_delete(w: K2vWorld) -> None:
@@ -96,7 +101,7 @@ async def test_polls(w: K2vWorld) -> None:
     nothing = await poll(f"{token}&timeout=1")
     assert (nothing.status, nothing.body) == (304, b"")
     waiting = poll(token)
-    await asyncio.sleep(0.1)
+    await until_polling(w)
     assert not waiting.done()
     await w.put("a", b"two", token)
     async with asyncio.timeout(5):
@@ -104,7 +109,7 @@ async def test_polls(w: K2vWorld) -> None:
     at_once = await poll(token)
     assert at_once.json == [b64(b"two")]
     last = poll(at_once.token)
-    await asyncio.sleep(0.1)
+    await until_polling(w)
     w.node.k2v.end_polls()
     async with asyncio.timeout(5):
         assert (await last).status == 304, "a node that stops lets them go"
@@ -248,7 +253,7 @@ async def test_poll_range(w: K2vWorld) -> None:
     assert (await w.call("POST", f"/{BUCKET}/a", "poll_range", asked)).status == 304
     asked |= {"timeout": 100, "seen_marker": asked.pop("seenMarker")}
     waiting = asyncio.create_task(w.call("POST", f"/{BUCKET}/a", "poll_range", asked))
-    await asyncio.sleep(0.1)
+    await until_polling(w)
     await w.call("PUT", f"/{BUCKET}/a", "sort_key=1", b"not in the range")
     await w.call("PUT", f"/{BUCKET}/b", "sort_key=2", b"neither")
     await asyncio.sleep(0.1)

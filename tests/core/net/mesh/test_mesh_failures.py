@@ -108,11 +108,14 @@ async def test_a_busy_node_is_not_lost() -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
         await a.running.connect_to(b.peer)
 
+        pings = []
+
         async def busy(request: RpcRequest) -> Any:
+            pings.append(request)
             raise PeerFailed("Busy", "this node is overloaded", 503)
 
         b.running._endpoints.handlers[PING] = busy
-        await asyncio.sleep(1)
+        await until_async(lambda: len(pings) >= 4, MESH_SECONDS_MAX)
         assert await a.can_call(b)
         assert len(a.running._links.links_to(b.id)) == 1
 

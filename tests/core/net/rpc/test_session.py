@@ -40,6 +40,7 @@ class Server:
     def __init__(self) -> None:
         self.rpc = RpcServer(KEY, SECRET, SystemEntropy())
         self.peer = Peer(KEY.node, TcpAddress("127.0.0.1", 0))
+        self.hanging = asyncio.Event()
         self.cancelled = 0
         self.release = asyncio.Event()
         for name in ("echo", "fail", "hang", "hold", "count", "give", "break_off"):
@@ -57,6 +58,7 @@ class Server:
         }[request.payload]
 
     async def hang(self, request: RpcRequest) -> Any:
+        self.hanging.set()
         try:
             await asyncio.Event().wait()
         finally:
@@ -175,7 +177,7 @@ async def test_calls_die_with_their_link() -> None:
         client = server.client()
         await client.connect()
         call = asyncio.create_task(client.call("hang", None))
-        await asyncio.sleep(0.05)
+        await server.hanging.wait()
         await server.rpc.stop()
         with pytest.raises(LinkLost):
             await call
@@ -230,7 +232,7 @@ async def test_a_stream_that_breaks_off_says_so() -> None:
 async def test_more_calls_than_may_be_open_wait_for_a_place() -> None:
     async with serving() as server, server.client() as client:
         calls = [asyncio.create_task(client.call("hold", n)) for n in range(CALLS_MAX + 5)]
-        await asyncio.sleep(0.2)
+        await until_async(lambda: len(session(client)._calls) >= CALLS_MAX)
         assert len(session(client)._calls) == CALLS_MAX
         calls[-1].cancel()
         server.release.set()
@@ -244,7 +246,7 @@ async def test_a_caller_that_knows_no_bounds_is_refused(monkeypatch: pytest.Monk
     monkeypatch.setattr("garage_lite.core.net.rpc.session.CALLS_MAX", CALLS_MAX + 5)
     async with serving() as server, server.client() as client:
         calls = [asyncio.create_task(client.call("hold", n)) for n in range(CALLS_MAX + 5)]
-        await asyncio.sleep(0.2)
+        await until_async(lambda: all(call.done() for call in calls[CALLS_MAX:]))
         server.release.set()
         results = await asyncio.gather(*calls, return_exceptions=True)
         assert results[:CALLS_MAX] == list(range(CALLS_MAX))

@@ -207,7 +207,7 @@ async def test_links_have_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
         assert all(link.is_up for link in links)
         links[0].close()
         await links[0].closed
-        await asyncio.sleep(0.05)
+        await until_async(lambda: len(server.listener._links) < 3)
         assert (await server.dial()).link.is_up
 
 
