@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.interfaces import Entry, ObjectError, TemporaryError
 from garage_lite.services.transfer.importing.content import EtagCheck
 from garage_lite.services.transfer.importing.plan import is_copy_of, parse_etag, plan_for
@@ -19,7 +20,6 @@ from garage_lite.services.transfer.importing.record import (
     BucketRecord,
     ImportOptions,
     ImportRecord,
-    State,
 )
 
 MD5 = "0123456789abcdef0123456789abcdef"
@@ -129,12 +129,12 @@ def test_unusable_addresses_are_refused_without_repeating_them(typed):
 
 
 def test_a_record_is_bounded_and_survives_saving():
-    buckets = [BucketRecord(str(number), State.RUNNING) for number in range(40)]
+    buckets = [BucketRecord(str(number), JobState.RUNNING) for number in range(40)]
     record = ImportRecord("id", "http://nas", "", ImportOptions(), True, buckets, 5)
     for bucket in buckets:
         record.set_notes(bucket, [("public", "p" * 500), *[("skipped", "s" * 500)] * 29])
     assert [kind for kind, _ in buckets[-1].notes] == ["public", "warning"]
-    record.end(State.CANCELED, 9)
+    record.end(JobState.CANCELED, 9)
     saved = json.dumps(record.pack())
     assert len(saved) < 300_000
     assert json.dumps(ImportRecord.unpack(json.loads(saved)).pack()) == saved
