@@ -33,7 +33,12 @@ from garage_lite.core.block.markers import (
 )
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
 from garage_lite.core.block.space import SHORT_INODES, is_low
-from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import (
+    make_directory_durably,
+    read_file,
+    read_whole,
+    replace_whole,
+)
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
@@ -240,10 +245,12 @@ def _reserve(files: Files, path: str, configured: int | None) -> int:
 
 def read_marker(files: Files, path: str) -> PathState:
     """Raises OSError."""
+    marker = f"{path}/{MARKER_NAME}"
     if not files.exists(path):
         return PathState(False, None)
-    marker = read_whole(files, f"{path}/{MARKER_NAME}", _MARKER_BYTES_MAX)
-    return PathState(True, None if marker is None else marker.decode("utf-8", "replace"))
+    if not files.exists(marker):
+        return PathState(True, None)
+    return PathState(True, read_file(files, marker, _MARKER_BYTES_MAX).decode("utf-8", "replace"))
 
 
 def _read_marker(files: Files, directory: DataDirectory) -> PathState:
