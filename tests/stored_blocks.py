@@ -14,7 +14,7 @@ from typing import NamedTuple
 from garage_lite.core.block.format import parse_name
 from garage_lite.core.block.pack_format import FOLDER, HEADER_BYTES, parse_pack_name
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.pack.scan import Finding, scan_pack
+from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
 from garage_lite.core.ports import OpenMode
 
 
@@ -60,8 +60,8 @@ def single_files(directory):
 def records_in(path, offset=0):
     """Yield the hash and position of each intact record of a pack, from `offset` on."""
     with suppress(FileNotFoundError), closing(LocalFiles().open(str(path), OpenMode.READ)) as file:
-        for finding, _, record in scan_pack(file, parse_pack_name(path.name), offset):
-            if finding is Finding.GOOD:
+        for result, _, record in scan_pack(file, parse_pack_name(path.name), offset):
+            if result is ScanResult.GOOD:
                 yield record.block, Stored(path, record.location.start, record.location.length)
 
 

@@ -88,7 +88,7 @@ def check_pack(data):
     file, end, good = _File(_file_of(data, _pack_record)), 0, 0
     for stretch in scan.scan_pack(file, PACK):
         assert end < stretch.end <= file.size()
-        if stretch.finding is scan.Finding.GOOD:
+        if stretch.result is scan.ScanResult.GOOD:
             at = stretch.record.location
             stored = file.content[at.start : at.end]
             assert (at.pack, at.offset) == (PACK, end)
@@ -101,7 +101,7 @@ def check_pack(data):
 
 def _pack_seed(flags, offset, stored):
     at = pack_format.Location(PACK, offset, len(stored), stored != BLOCK)
-    header = pack_format.encode_header(pack_format.Record(blake3(BLOCK).digest(), at))
+    header = pack_format.encode_header(pack_format.PackRecord(blake3(BLOCK).digest(), at))
     return bytes([flags]) + header[:FIELDS_BYTES] + stored
 
 

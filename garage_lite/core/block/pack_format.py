@@ -74,7 +74,7 @@ class Location(NamedTuple):
         return self.offset + HEADER_BYTES + self.length
 
 
-class Record(NamedTuple):
+class PackRecord(NamedTuple):
     block: BlockHash
     location: Location
 
@@ -88,14 +88,14 @@ def parse_pack_name(name: str) -> bytes | None:
     return bytes.fromhex(name[: 2 * ID_BYTES]) if _NAME.fullmatch(name) else None
 
 
-def encode_header(record: Record) -> bytes:
+def encode_header(record: PackRecord) -> bytes:
     block, at = record
     flags = _COMPRESSED if at.compressed else 0
     fields = _FIELDS.pack(MAGIC, VERSION, flags, at.pack, at.offset, at.length, block)
     return fields + _CRC.pack(crc32(fields))
 
 
-def decode_header(header: bytes, pack: bytes, offset: int) -> Record | None:
+def decode_header(header: bytes, pack: bytes, offset: int) -> PackRecord | None:
     """Decode the bytes at `offset` of a pack. Return None if they are not a valid header.
 
     Raises ValueError for a record of a newer version.
@@ -110,7 +110,7 @@ def decode_header(header: bytes, pack: bytes, offset: int) -> Record | None:
         raise ValueError(f"a record has version {version}; this release reads {VERSION}")
     if length > STORED_BYTES_MAX:
         return None
-    return Record(BlockHash(block), Location(pack, offset, length, bool(flags & _COMPRESSED)))
+    return PackRecord(BlockHash(block), Location(pack, offset, length, bool(flags & _COMPRESSED)))
 
 
 def whole_pages(start: int, end: int) -> tuple[int, int]:

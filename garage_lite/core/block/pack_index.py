@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from garage_lite.core.block.pack_format import ID_BYTES, Location, Record
+from garage_lite.core.block.pack_format import ID_BYTES, Location, PackRecord
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -79,12 +79,12 @@ def decode_location(value: bytes) -> Location:
 
 
 @row_decoder
-def decode_record(key: bytes, value: bytes) -> Record:
+def decode_record(key: bytes, value: bytes) -> PackRecord:
     """Decode a PACK_RECORD row."""
     block, length, compressed = decode(value, TAG)
     rest = rest_of(key)
     offset = int.from_bytes(rest[ID_BYTES:], "big")
-    return Record(BlockHash(block), Location(rest[:ID_BYTES], offset, length, compressed))
+    return PackRecord(BlockHash(block), Location(rest[:ID_BYTES], offset, length, compressed))
 
 
 def location_rows(key: bytes, new: bytes | None, get: Callable[[bytes], bytes | None]) -> list[Row]:

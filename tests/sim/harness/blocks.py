@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from typing import Final, NamedTuple
 
-from garage_lite.core.block.pack_format import Record, encode_header, pack_path, parse_pack_name
+from garage_lite.core.block.pack_format import PackRecord, encode_header, pack_path, parse_pack_name
 from garage_lite.core.block.pack_index import decode_location, decode_record
 from garage_lite.core.model.rowkeys import Table, rest_of
 from tests.sim.harness.disk import PAGE_BYTES, Inode
@@ -34,9 +34,9 @@ def _rows(metadata, table: Table) -> list[tuple[bytes, bytes]]:
     return [row for keys, values in pages for row in zip(keys, values, strict=True)]
 
 
-def locations(metadata) -> list[Record]:
+def locations(metadata) -> list[PackRecord]:
     rows = _rows(metadata, Table.BLOCK_LOCATION)
-    return [Record(rest_of(key), decode_location(value)) for key, value in rows]
+    return [PackRecord(rest_of(key), decode_location(value)) for key, value in rows]
 
 
 def packs(files) -> dict[str, Inode]:
@@ -79,7 +79,9 @@ def rot(node, extent: Extent, chance: random.Random) -> None:
 
 def index_errors(metadata, files) -> list[str]:
     """Check that the two index tables agree, and that each row names a record on the disk."""
-    by_block = {Record(block, at._replace(quarantined=False)) for block, at in locations(metadata)}
+    by_block = {
+        PackRecord(block, at._replace(quarantined=False)) for block, at in locations(metadata)
+    }
     by_pack = {decode_record(*row) for row in _rows(metadata, Table.PACK_RECORD)}
     wrong = [f"only one index table has {record}" for record in sorted(by_block ^ by_pack)]
     contents = {path.rsplit("/", 1)[1]: inode.content for path, inode in packs(files).items()}

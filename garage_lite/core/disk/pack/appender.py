@@ -30,7 +30,7 @@ from garage_lite.core.block.pack_format import (
     ID_BYTES,
     PACK_RECORDS_MAX,
     Location,
-    Record,
+    PackRecord,
     encode_header,
     pack_path,
 )
@@ -89,7 +89,7 @@ class OpenPack:
 
 
 class Appended(NamedTuple):
-    record: Record
+    record: PackRecord
     pack: OpenPack
 
     def resolve(self) -> None:
@@ -180,7 +180,7 @@ class PackAppender:
             if directory.keeps_partial_extents:
                 self._end_extent(pack, stored.size)
             location = Location(pack.id, pack.size, stored.size, stored.compressed)
-            record = Record(block, location)
+            record = PackRecord(block, location)
             self._write(pack, [encode_header(record), *stored.buffers])
         except OSError as error:
             _note_error(directory, error)

@@ -16,7 +16,7 @@ from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
     Location,
-    Record,
+    PackRecord,
     encode_header,
     pack_path,
     parse_pack_name,
@@ -70,7 +70,7 @@ class PackIo:
     def path_of(self, pack: bytes) -> str:
         return pack_path(self.directory_of(pack).path, pack)
 
-    def copy_of(self, record: Record) -> BlockCopy:
+    def copy_of(self, record: PackRecord) -> BlockCopy:
         block, at = record
         name = BlockName(block, at.compressed, at.quarantined)
         return BlockCopy(self.directory_of(at.pack), name, at)
@@ -102,18 +102,18 @@ class PackIo:
 
     # --- reading
 
-    def read_cached(self, record: Record) -> bytes | None:
+    def read_cached(self, record: PackRecord) -> bytes | None:
         """Return a stored block, unverified, if that needs no access to the disk."""
         at = record.location
         with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
             return file.read_cached(at.start, at.length)
 
-    def has_valid_header(self, record: Record) -> bool:
+    def has_valid_header(self, record: PackRecord) -> bool:
         at = record.location
         with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
             return file.read_at(at.offset, HEADER_BYTES) == encode_header(record)
 
-    def may_be_hollow(self, record: Record) -> bool:
+    def may_be_hollow(self, record: PackRecord) -> bool:
         """Return whether a record can't be read, or has zeros where a hole in it would begin.
 
         Holes are whole pages, so one that leaves the header begins at the next page boundary.

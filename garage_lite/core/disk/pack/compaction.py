@@ -34,7 +34,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import (
     HEADER_BYTES,
     SMALL_PACKS_MIN,
-    Record,
+    PackRecord,
     has_spare_pages,
     is_small,
     is_sparse,
@@ -54,7 +54,7 @@ from garage_lite.core.disk.pack.index import (
     set_state,
 )
 from garage_lite.core.disk.pack.rescan import PackRescan
-from garage_lite.core.disk.pack.scan import Finding, scan_pack, verify_record
+from garage_lite.core.disk.pack.scan import ScanResult, scan_pack, verify_record
 from garage_lite.core.disk.pack.workspace import Workspace
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import NodeError, StorageFailed
@@ -72,7 +72,7 @@ _SURVEY_STEP_PACKS: Final = 64
 
 
 class _Read(NamedTuple):
-    record: Record
+    record: PackRecord
     stored: StoredBlock | None = None
     """None after an error, or if the pack ends before the record."""
     is_good: bool = False
@@ -89,7 +89,7 @@ class _Live:
     """The size of the pages that they touch."""
     _page_end: int = 0
 
-    def add(self, records: Sequence[Record]) -> None:
+    def add(self, records: Sequence[PackRecord]) -> None:
         """Count the next records in the order of their offsets."""
         self.count += len(records)
         for _, at in records:
@@ -100,7 +100,7 @@ class _Live:
 
 
 async def move_records(
-    packs: Packs, directory: BlockDirectory, records: Sequence[tuple[Record, StoredBlock]]
+    packs: Packs, directory: BlockDirectory, records: Sequence[tuple[PackRecord, StoredBlock]]
 ) -> None:
     """Append the content of live records to a directory's open pack, and point the index to it."""
     index = packs.index
@@ -116,7 +116,7 @@ async def move_records(
             # only one of the two tables may say that it was not.
             if is_listed if current is None else current[:2] == old[:2]:
                 location = new.record.location._replace(quarantined=(current or old).quarantined)
-                found.append(set_location(Record(block, location)))
+                found.append(set_location(PackRecord(block, location)))
         return found + write.state_rows()
 
     with PackWrite(packs) as write:
@@ -328,15 +328,15 @@ class PackCompaction:
                 block, at = record
                 current = self._index.location(block)
                 if current is not None and current[:2] == at[:2]:
-                    await self._move([Record(block, current)], directory)
+                    await self._move([PackRecord(block, current)], directory)
                 elif current is None and self.is_needed(block):
                     await self._adopt(record, directory)
             if left:
                 yield
 
-    def _find_records(self, pack: bytes, gaps: deque[tuple[int, int]]) -> list[Record]:
+    def _find_records(self, pack: bytes, gaps: deque[tuple[int, int]]) -> list[PackRecord]:
         """Return the next records in `gaps`, and remove what was searched from them. Blocks."""
-        found: list[Record] = []
+        found: list[PackRecord] = []
         searched = 0
         with closing(self._io.files.open(self._io.path_of(pack), OpenMode.READ)) as file:
             while gaps:
@@ -354,15 +354,15 @@ class PackCompaction:
                         return found
         return found
 
-    async def _adopt(self, record: Record, directory: BlockDirectory) -> None:
+    async def _adopt(self, record: PackRecord, directory: BlockDirectory) -> None:
         """Store the block of an unindexed record again. Raises StorageFailed if it is damaged."""
 
-        def verify() -> Finding:
+        def verify() -> ScanResult:
             path = self._io.path_of(record.location.pack)
             with closing(self._io.files.open(path, OpenMode.READ)) as file:
-                return verify_record(file, record, zstandard.ZstdDecompressor()).finding
+                return verify_record(file, record, zstandard.ZstdDecompressor()).result
 
-        if await self._packs.run(verify) is Finding.NOTHING:
+        if await self._packs.run(verify) is ScanResult.NOTHING:
             return  # its hole was punched before the block came into use again
         (read,) = await self._packs.run(partial(self._read, [record]))
         if read.stored is None or not read.is_good:
@@ -378,7 +378,7 @@ class PackCompaction:
         """Move the last records that begin before `limit`, and return the next limit."""
         free = await self._packs.run(partial(self._workspaces[directory].make_room, STEP_BYTES))
         start = max(limit - max(min(STEP_BYTES, free // 4), PAGE_BYTES), 0)
-        tail: deque[Record] = deque(maxlen=ROWS_MAX)
+        tail: deque[PackRecord] = deque(maxlen=ROWS_MAX)
         for records in self._index.records(pack, start, limit):
             tail.extend(records)
         if not tail:
@@ -391,7 +391,7 @@ class PackCompaction:
             await self._packs.run(partial(self._io.truncate, pack, end))
         return limit
 
-    async def _move(self, records: Sequence[Record], directory: BlockDirectory) -> None:
+    async def _move(self, records: Sequence[PackRecord], directory: BlockDirectory) -> None:
         """Move records, even corrupt ones, but none if the disk cannot read one of them."""
         read = await self._packs.run(partial(self._read, records))
         for each in read:
@@ -407,14 +407,14 @@ class PackCompaction:
         await move_records(self._packs, directory, found)
         self.moved_bytes += sum(stored.size for _, stored in found)
 
-    async def _quarantine_or_fail(self, record: Record) -> None:
+    async def _quarantine_or_fail(self, record: PackRecord) -> None:
         """Make sure that bytes that were read wrongly do not replace a good record."""
         await self._quarantine(self._io.copy_of(record))
         current = self._index.location(record.block)
         if current is not None and current[:2] == record.location[:2] and not current.quarantined:
             raise StorageFailed(f"block {record.block.hex()} returns different data on each read")
 
-    def _read(self, records: Sequence[Record]) -> list[_Read]:
+    def _read(self, records: Sequence[PackRecord]) -> list[_Read]:
         """Read records, even corrupt ones. Blocks."""
         blocks, found = self._packs.context.io, []
         for record in records:
@@ -443,7 +443,7 @@ class PackCompaction:
             yield
         await self._index.write([Removal(state_row(pack)), Removal(garbage_row(pack))])
 
-    async def _drop(self, records: Sequence[Record]) -> None:
+    async def _drop(self, records: Sequence[PackRecord]) -> None:
         """Remove the rows of records that no longer exist."""
 
         def changes() -> list[Change]:

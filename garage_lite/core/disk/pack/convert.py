@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pack_format import Location, Record
+from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -34,7 +34,7 @@ async def convert(
         for copy, at in zip(copies, known, strict=True):
             block = copy.name.block
             try:
-                if at is None or not is_good(packs, Record(block, at)):
+                if at is None or not is_good(packs, PackRecord(block, at)):
                     new[block] = store.context.io.read_stored(copy)
             except CorruptCopy:
                 corrupt.append(copy)

@@ -17,7 +17,7 @@ from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
     Location,
-    Record,
+    PackRecord,
     encode_header,
     whole_pages,
 )
@@ -34,7 +34,7 @@ from garage_lite.core.block.pack_index import (
 )
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX
 from garage_lite.core.disk.lsm.doctor import ExaminedStore
-from garage_lite.core.disk.pack.scan import Finding, verify_record
+from garage_lite.core.disk.pack.scan import ScanResult, verify_record
 from garage_lite.core.disk.pack.stopped import StoppedPacks
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import Findings
@@ -75,7 +75,7 @@ class PackCheck:
         """Whether such a block has lost its reference too, so that references prove nothing."""
         self._decompressor = zstandard.ZstdDecompressor()
         self._sizes: dict[bytes, int] = {}
-        self.bad: dict[BlockHash, Finding] = {}
+        self.bad: dict[BlockHash, ScanResult] = {}
         """The blocks whose indexed record is unusable, although its pack is long enough."""
 
     @property
@@ -101,7 +101,7 @@ class PackCheck:
         for pack in self._packs.paths:
             self._check_end(pack)
 
-    def _indexed(self) -> Iterator[Record]:
+    def _indexed(self) -> Iterator[PackRecord]:
         """Yield the location of every block, in the order of the packs if the index is intact."""
         for key, value in self._rows(Table.PACK_RECORD):
             try:
@@ -110,13 +110,13 @@ class PackCheck:
                 continue  # The check of the rows reports it.
             current = self._packs.location(block)
             if current is not None and current[:2] == at[:2]:
-                yield Record(block, current)
+                yield PackRecord(block, current)
         for record in self._unprotected():
             text = f"the list of its records lacks block {record.block.hex()}"
             self._report_index(record.location.pack, text, is_damage=not self._lost_rows)
             yield record
 
-    def _unprotected(self) -> Iterator[Record]:
+    def _unprotected(self) -> Iterator[PackRecord]:
         """Yield the locations without a PACK_RECORD row. Compaction would destroy those records."""
         for key, value in self._rows(Table.BLOCK_LOCATION):
             try:
@@ -124,7 +124,7 @@ class PackCheck:
             except StorageFailed:
                 continue  # The check of the rows reports it.
             if self._packs.row(record_row(at.pack, at.offset)) is None:
-                yield Record(BlockHash(rest_of(key)), at)
+                yield PackRecord(BlockHash(rest_of(key)), at)
 
     def _rows(self, table: Table) -> Iterator[tuple[bytes, bytes]]:
         start = local_row(table, b"")
@@ -151,7 +151,7 @@ class PackCheck:
             return None
         return file
 
-    def _check(self, file: File, record: Record, verify: bool) -> None:
+    def _check(self, file: File, record: PackRecord, verify: bool) -> None:
         block, at = record
         path, name = self._path(at.pack), f"block {block.hex()} at byte {at.offset}"
         if at.end > self._sizes[at.pack]:
@@ -163,28 +163,28 @@ class PackCheck:
             )
             return
         has_header, may_be_hole = _probe(file, record)
-        finding = Finding.GOOD
+        result = ScanResult.GOOD
         if verify or may_be_hole or not has_header:
-            finding = verify_record(file, record, self._decompressor).finding
+            result = verify_record(file, record, self._decompressor).result
             self.verified_bytes += at.length
-        if finding is Finding.GOOD:
+        if result is ScanResult.GOOD:
             if not has_header:
                 text = f"the header of {name} is damaged; the block is intact"
                 self._findings.note(HEADER_CHECK, path, f"{text}, and a scrub will rewrite it")
             return
-        if finding is Finding.NOTHING:
+        if result is ScanResult.NOTHING:
             self._report_index(at.pack, f"{name} was deleted or overwritten with zeros")
         else:
-            problem = "does not match its hash" if finding is Finding.CORRUPT else "can't be read"
+            problem = "does not match its hash" if result is ScanResult.CORRUPT else "can't be read"
             self._findings.damage("block file", path, f"{name} {problem}")
         if len(self.bad) < CORRUPT_MAX:
-            self.bad[block] = finding
+            self.bad[block] = result
 
     def _check_end(self, pack: bytes) -> None:
         """Report the part of a pack that the index does not cover."""
         unindexed, is_unreadable = 0, False
-        for finding, _, record in self._packs.headers(pack, self._packs.state(pack).indexed):
-            is_unreadable |= finding is Finding.UNREADABLE
+        for result, _, record in self._packs.headers(pack, self._packs.state(pack).indexed):
+            is_unreadable |= result is ScanResult.UNREADABLE
             if record is not None:
                 current = self._packs.location(record.block)
                 unindexed += current is None or current[:2] != record.location[:2]
@@ -222,7 +222,7 @@ class PackCheck:
         at = self._packs.location(block)
         if at is None or not self._exists(at):
             return False
-        return at.quarantined or self.bad.get(block, Finding.NOTHING) is not Finding.NOTHING
+        return at.quarantined or self.bad.get(block, ScanResult.NOTHING) is not ScanResult.NOTHING
 
     # --- repairing
 
@@ -234,10 +234,10 @@ class PackCheck:
         """
         for block, at in self._unprotected():
             yield from self._set_location(block, at)
-        for block, finding in self.bad.items():
+        for block, result in self.bad.items():
             old = self._packs.location(block)
             assert old is not None
-            is_gone = finding is Finding.NOTHING
+            is_gone = result is ScanResult.NOTHING
             yield from self._set_location(
                 block, None if is_gone else old._replace(quarantined=True)
             )
@@ -246,7 +246,7 @@ class PackCheck:
 
     def describe_repair(self) -> list[str]:
         """Describe what `repair_rows` has yielded."""
-        gone = sum(finding is Finding.NOTHING for finding in self.bad.values())
+        gone = sum(result is ScanResult.NOTHING for result in self.bad.values())
         counts = (
             (len(self.bad) - gone, "corrupt records in pack files were quarantined"),
             (gone, "records that no longer exist were removed from the pack index"),
@@ -264,8 +264,8 @@ class PackCheck:
         start = covered = 0 if self._lost_rows else state.indexed
         is_doubtful = False
         before = self.reindexed
-        for finding, end, record in self._packs.headers(pack, 0 if self._lacks_needed else start):
-            is_doubtful |= finding is Finding.UNREADABLE
+        for result, end, record in self._packs.headers(pack, 0 if self._lacks_needed else start):
+            is_doubtful |= result is ScanResult.UNREADABLE
             if record is None or (end <= start and not self._is_wanted(record.block)):
                 continue
             if not self._has_good_location(record):
@@ -285,14 +285,14 @@ class PackCheck:
     def _is_wanted(self, block: BlockHash) -> bool:
         return self._lacks_reference or self._needed(block)
 
-    def _has_good_location(self, record: Record) -> bool:
+    def _has_good_location(self, record: PackRecord) -> bool:
         block, at = record
         current = self._packs.location(block)
         if current is None or current.quarantined or block in self.bad:
             return False
-        return current == at or self._packs.is_good(Record(block, current))
+        return current == at or self._packs.is_good(PackRecord(block, current))
 
-    def _is_first_good(self, record: Record) -> bool:
+    def _is_first_good(self, record: PackRecord) -> bool:
         """Choose one of several copies, without remembering which blocks were indexed."""
         for other in self._packs.search(record.block):
             if other == record:
@@ -312,7 +312,7 @@ class PackCheck:
             self._files.sync_directory(directory)
 
 
-def _probe(file: File, record: Record) -> tuple[bool, bool]:
+def _probe(file: File, record: PackRecord) -> tuple[bool, bool]:
     """Return whether a record has its header, and whether deleting it may have left a hole."""
     at = record.location
     page, length = whole_pages(at.start, at.end)

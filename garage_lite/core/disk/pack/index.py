@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from garage_lite.core.block.format import LEAVES, leaf_of
-from garage_lite.core.block.pack_format import Location, Record
+from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.block.pack_index import (
     PackState,
     decode_location,
@@ -33,7 +33,7 @@ ROWS_MAX: Final = 512
 OFFSET_MAX: Final = 2**32 - 1
 
 
-def set_location(record: Record) -> Update:
+def set_location(record: PackRecord) -> Update:
     return Update(location_row(record.block), encode_location(record.location))
 
 
@@ -94,13 +94,15 @@ class PackIndex:
                 return rest_of(keys[0]), values[0]
         return None
 
-    def records(self, pack: bytes, start: int = 0, end: int = OFFSET_MAX) -> Iterator[list[Record]]:
+    def records(
+        self, pack: bytes, start: int = 0, end: int = OFFSET_MAX
+    ) -> Iterator[list[PackRecord]]:
         """Yield the live records that begin in [start, end), in order and in short lists."""
         first, last = record_row(pack, start), record_row(pack, end)
         for keys, values in self._replica.durable.scan(first, last):
             yield [decode_record(key, value) for key, value in zip(keys, values, strict=True)]
 
-    def next_leaf(self, leaf: int) -> tuple[int, list[Record]] | None:
+    def next_leaf(self, leaf: int) -> tuple[int, list[PackRecord]] | None:
         """Return the first value from `leaf` on of the first two bytes of a hash, and its blocks.
 
         Damaged rows are skipped. The list may be empty.
@@ -108,7 +110,7 @@ class PackIndex:
         if leaf >= LEAVES:
             return None
         start, end = location_row(leaf.to_bytes(2, "big")), after_prefix(location_row(b""))
-        found: list[Record] = []
+        found: list[PackRecord] = []
         try:
             for keys, values in self._replica.durable.scan(start, end):
                 for key, value in zip(keys, values, strict=True):
@@ -116,7 +118,7 @@ class PackIndex:
                     if found and leaf_of(block) != leaf:
                         return leaf, found
                     leaf = leaf_of(block)
-                    found.append(Record(block, decode_location(value)))
+                    found.append(PackRecord(block, decode_location(value)))
         except DamagedRow:
             self.is_damaged = True
             return leaf if found else self._last_damaged_leaf(leaf), found

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content
 from garage_lite.core.block.markers import MARKER_NAME
-from garage_lite.core.block.pack_format import Location, Record
+from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.disk.fs.atomic import read_file
 from garage_lite.core.disk.pack.stopped import GetRow, StoppedPacks
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, StorageFailed
@@ -62,7 +62,7 @@ class ReadOnlyBlocks:
 
     def _known_copies(self, block: BlockHash, location: Location | None) -> Iterator[_Reader]:
         if location is not None:
-            yield partial(self._packs.read, Record(block, location))
+            yield partial(self._packs.read, PackRecord(block, location))
         for quarantined, directory, compressed in itertools.product(
             (False, True), self._directories, (False, True)
         ):

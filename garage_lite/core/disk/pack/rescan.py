@@ -16,7 +16,7 @@ from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple
 
-from garage_lite.core.block.pack_format import FOLDER, Record
+from garage_lite.core.block.pack_format import FOLDER, PackRecord
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import allocated_bytes
 from garage_lite.core.disk.block.jobs import RunJob
@@ -29,7 +29,7 @@ from garage_lite.core.disk.pack.index import (
     set_location,
     set_state,
 )
-from garage_lite.core.disk.pack.scan import Finding, scan_pack
+from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import OpenMode
@@ -41,7 +41,7 @@ STEP_BYTES: Final = 16 * MIB
 
 
 class _Step(NamedTuple):
-    records: list[Record]
+    records: list[PackRecord]
     """The records that were found. Corrupt ones are marked as quarantined."""
     end: int
     is_last: bool
@@ -108,12 +108,12 @@ class PackRescan:
 
     async def _scan(self, pack: bytes) -> AsyncIterator[int]:
         offset = good_end = self.waiting[pack]
-        doubtful: list[Record] = []
+        doubtful: list[PackRecord] = []
         """Corrupt records after the last good one. They are a torn tail unless one follows."""
         is_last = False
         while not is_last:
             step = await self._run(partial(self._read_step, pack, offset))
-            found: list[Record] = []
+            found: list[PackRecord] = []
             for record in step.records:
                 doubtful.append(record)
                 if not record.location.quarantined or len(doubtful) >= ROWS_MAX:
@@ -127,7 +127,7 @@ class PackRescan:
         if pack not in self.unreadable:
             await self._seal(pack, good_end)
 
-    def _changes(self, pack: bytes, found: Sequence[Record], end: int) -> list[Change]:
+    def _changes(self, pack: bytes, found: Sequence[PackRecord], end: int) -> list[Change]:
         """A verified record replaces any other location, which may be that of a deleted copy."""
         changes: list[Change] = []
         good = {record.block for record in found if not record.location.quarantined}
@@ -162,7 +162,7 @@ class PackRescan:
         return end
 
     def _read_step(self, pack: bytes, offset: int) -> _Step:
-        records: list[Record] = []
+        records: list[PackRecord] = []
         end, is_unreadable = offset, False
         directory, files = self._io.directory_of(pack), self._io.files
         directory.check_mounted()
@@ -175,11 +175,11 @@ class PackRescan:
                     files.sync_directory(directory.path)
                     # After a failed sync, the cache has pages that no sync will write.
                     files.uncache(self._io.path_of(pack), offset)
-                for finding, end, record in scan_pack(file, pack, offset):
-                    is_unreadable |= finding is Finding.UNREADABLE
+                for result, end, record in scan_pack(file, pack, offset):
+                    is_unreadable |= result is ScanResult.UNREADABLE
                     if record is not None:
-                        at = record.location._replace(quarantined=finding is Finding.CORRUPT)
-                        records.append(Record(record.block, at))
+                        at = record.location._replace(quarantined=result is ScanResult.CORRUPT)
+                        records.append(PackRecord(record.block, at))
                     if end - offset >= STEP_BYTES or len(records) >= ROWS_MAX:
                         return _Step(records, end, False, is_unreadable)
         except FileNotFoundError:

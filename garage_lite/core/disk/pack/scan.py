@@ -12,7 +12,7 @@ from garage_lite.core.block.format import BlockName, content
 from garage_lite.core.block.pack_format import (
     HEADER_BYTES,
     MAGIC,
-    Record,
+    PackRecord,
     decode_header,
     whole_pages,
 )
@@ -24,7 +24,7 @@ from garage_lite.core.ports import File
 _SEARCH_BYTES_MAX: Final = 512 * KIB
 
 
-class Finding(Enum):
+class ScanResult(Enum):
     GOOD = "good"
     CORRUPT = "corrupt"
     """The header is valid, but the block does not match its hash: it is damaged or torn."""
@@ -37,9 +37,9 @@ class Finding(Enum):
 class Stretch(NamedTuple):
     """What a scan found up to the offset `end`. `record` is set for GOOD and CORRUPT."""
 
-    finding: Finding
+    result: ScanResult
     end: int
-    record: Record | None = None
+    record: PackRecord | None = None
 
 
 def scan_pack(
@@ -57,15 +57,15 @@ def scan_pack(
         try:
             record = decode_header(file.read_at(offset, HEADER_BYTES), pack, offset)
             if record is None:
-                stretch = Stretch(Finding.NOTHING, _search(file, offset, window))
+                stretch = Stretch(ScanResult.NOTHING, _search(file, offset, window))
                 window = min(2 * window, _SEARCH_BYTES_MAX)
             elif not verify:
-                stretch, window = Stretch(Finding.GOOD, record.location.end, record), 0
+                stretch, window = Stretch(ScanResult.GOOD, record.location.end, record), 0
             else:
                 stretch, window = verify_record(file, record, decompressor), 2 * PAGE_BYTES
         except (OSError, ValueError):
             next_page = offset - offset % PAGE_BYTES + PAGE_BYTES
-            stretch, window = Stretch(Finding.UNREADABLE, next_page), 0
+            stretch, window = Stretch(ScanResult.UNREADABLE, next_page), 0
         offset = min(stretch.end, size)
         yield stretch._replace(end=offset)
 
@@ -84,18 +84,20 @@ def _search(file: File, offset: int, window: int) -> int:
     return offset + (found if found > 0 else max(len(data) - len(MAGIC) + 1, 1))
 
 
-def verify_record(file: File, record: Record, decompressor: zstandard.ZstdDecompressor) -> Stretch:
+def verify_record(
+    file: File, record: PackRecord, decompressor: zstandard.ZstdDecompressor
+) -> Stretch:
     """Read and classify the block of a record, whatever its header holds."""
     block, at = record
     try:
         stored = file.read_at(at.start, at.length)
         content(BlockName(block, at.compressed), stored, decompressor)
     except OSError:
-        return Stretch(Finding.UNREADABLE, at.end)
+        return Stretch(ScanResult.UNREADABLE, at.end)
     except BlockCorrupt:
         offset, length = whole_pages(at.start, at.end)
         zeros = stored.count(0, offset - at.start, offset - at.start + length)
         if len(stored) < at.length or (length and zeros == length):
-            return Stretch(Finding.NOTHING, at.end)
-        return Stretch(Finding.CORRUPT, at.end, record)
-    return Stretch(Finding.GOOD, at.end, record)
+            return Stretch(ScanResult.NOTHING, at.end)
+        return Stretch(ScanResult.CORRUPT, at.end, record)
+    return Stretch(ScanResult.GOOD, at.end, record)

@@ -17,13 +17,13 @@ from garage_lite.core.block.format import BlockName, StoredBlock, content
 from garage_lite.core.block.pack_format import (
     HEADER_BYTES,
     Location,
-    Record,
+    PackRecord,
     decode_header,
     pack_path,
 )
 from garage_lite.core.block.pack_index import PackState, decode_location, location_row, state_row
 from garage_lite.core.disk.pack.blocking_io import list_packs
-from garage_lite.core.disk.pack.scan import Finding, Stretch, scan_pack
+from garage_lite.core.disk.pack.scan import ScanResult, Stretch, scan_pack
 from garage_lite.core.errors import BlockCorrupt, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files, OpenMode
@@ -76,7 +76,7 @@ class StoppedPacks:
 
     # --- the packs
 
-    def read(self, record: Record) -> tuple[StoredBlock, bytes]:
+    def read(self, record: PackRecord) -> tuple[StoredBlock, bytes]:
         """Return a verified block as stored and uncompressed. Raises OSError, BlockCorrupt."""
         block, at = record
         if at.pack not in self.paths:
@@ -88,7 +88,7 @@ class StoppedPacks:
         plain = content(BlockName(block, at.compressed), stored)
         return StoredBlock(at.compressed, [stored]), plain
 
-    def is_good(self, record: Record) -> bool:
+    def is_good(self, record: PackRecord) -> bool:
         try:
             self.read(record)
         except (OSError, BlockCorrupt):
@@ -101,9 +101,9 @@ class StoppedPacks:
             with closing(self._files.open(self.paths[pack], OpenMode.READ)) as file:
                 yield from scan_pack(file, pack, offset, verify=False)
         except OSError:
-            yield Stretch(Finding.UNREADABLE, offset)
+            yield Stretch(ScanResult.UNREADABLE, offset)
 
-    def search(self, block: BlockHash) -> Iterator[Record]:
+    def search(self, block: BlockHash) -> Iterator[PackRecord]:
         """Yield the records whose headers name a block, unverified and always in the same order."""
         entries, seen = self._entries[_group_of(block)], 0
         while True:
@@ -116,7 +116,7 @@ class StoppedPacks:
             seen = len(entries)
             self._read_headers()
 
-    def _record(self, entries: bytearray, place: int, block: BlockHash) -> Record | None:
+    def _record(self, entries: bytearray, place: int, block: BlockHash) -> PackRecord | None:
         _, number, offset = _ENTRY.unpack_from(entries, place)
         pack = self._packs[int.from_bytes(number)]
         try:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.block.pack_format import HEADER_BYTES, Location, Record
+from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
 from garage_lite.core.block.pack_index import location_row
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy
@@ -329,7 +329,7 @@ class PackedBlocks:
 
         A record has holes if its block was deleted under newer metadata. Raises StorageFailed.
         """
-        known = [Record(block, at) for block in blocks if (at := self.index.location(block))]
+        known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
 
         def suspects() -> list[BlockCopy]:
             live = (record for record in known if not record.location.quarantined)
@@ -418,7 +418,7 @@ class PackedBlocks:
         if at is None or at.quarantined or at.length > LOOP_READ_BYTES_MAX:
             return None
         try:
-            stored = self._pack_io.read_cached(Record(block, at))
+            stored = self._pack_io.read_cached(PackRecord(block, at))
             if not stored or plain_size(StoredBlock(at.compressed, [stored])) > LOOP_READ_BYTES_MAX:
                 return None
             with timed(self.context.read_times, "block read"):
@@ -434,9 +434,9 @@ class PackedBlocks:
         at = self.index.location(block)
         if at is None or at.quarantined:
             return partial(self.single_files.io.fetch, block, self._io.read)
-        return partial(self._read_record, Record(block, at), self._io.read)
+        return partial(self._read_record, PackRecord(block, at), self._io.read)
 
-    def _read_record(self, record: Record, read: Callable[[BlockCopy], T]) -> T:
+    def _read_record(self, record: PackRecord, read: Callable[[BlockCopy], T]) -> T:
         try:
             return read(self._pack_io.copy_of(record))
         except FileNotFoundError as error:
@@ -450,7 +450,7 @@ class PackedBlocks:
             at = self.index.location(block)
             if at is not None and not at.quarantined:
                 try:
-                    job = partial(self._read_record, Record(block, at), read)
+                    job = partial(self._read_record, PackRecord(block, at), read)
                     found = await self.context.read_blocks(job)
                 except CorruptCopy as error:
                     if await self._quarantine(error.copy):
@@ -480,7 +480,7 @@ class PackedBlocks:
     async def _quarantine(self, copy: BlockCopy) -> bool:
         """Quarantine a corrupt record and report it. Return False if it is good or missing."""
         assert copy.location is not None
-        record = Record(copy.name.block, copy.location)
+        record = PackRecord(copy.name.block, copy.location)
         self.context.small_cache.drop(record.block)
         try:
             await self.context.read(partial(self._read_record, record, self._io.read))
@@ -496,14 +496,16 @@ class PackedBlocks:
         await self.context.report_corrupt(record.block)
         return True
 
-    async def _set_quarantined(self, record: Record, quarantined: bool) -> bool:
+    async def _set_quarantined(self, record: PackRecord, quarantined: bool) -> bool:
         """Change the flag, and return True, unless the block's location has changed."""
         block, at = record
         changes: list[Change] = []
 
         def decide() -> list[Change]:
             if self.index.latest_location(block) == at._replace(quarantined=not quarantined):
-                changes.append(set_location(Record(block, at._replace(quarantined=quarantined))))
+                changes.append(
+                    set_location(PackRecord(block, at._replace(quarantined=quarantined)))
+                )
             return changes
 
         await self.index.update(decide)
@@ -598,7 +600,7 @@ class PackedBlocks:
         at = self.index.location(block)  # it may have moved since it was listed
         if at is None:
             return FileCheckResult.GONE
-        record = Record(block, at)
+        record = PackRecord(block, at)
         try:
             async with self.context.reads:
                 stored = await self.context.read(
@@ -621,7 +623,7 @@ class PackedBlocks:
         await self._repair_header(record, stored)
         return FileCheckResult.GOOD
 
-    async def _repair_header(self, record: Record, stored: StoredBlock) -> None:
+    async def _repair_header(self, record: PackRecord, stored: StoredBlock) -> None:
         """Write a good block again if a rescan would not find it."""
         directory = self._pack_io.directory_of(record.location.pack)
         if not (self.writes_packs and directory.writable):
@@ -656,7 +658,7 @@ class PackedBlocks:
             return False
         stored = await self._from_good_copy(block, self._io.read_stored)
         if (before := self.index.location(block)) is not None:
-            await move_records(self.packs, home, [(Record(block, before), stored)])
+            await move_records(self.packs, home, [(PackRecord(block, before), stored)])
             await self._punch(before)
         now = self.index.location(block)
         is_home = now is None or self._pack_io.directory_of(now.pack) is home

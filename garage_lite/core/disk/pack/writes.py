@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pack_format import HEADER_BYTES, Location, Record
+from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
@@ -146,7 +146,7 @@ class PackWrite(BlockWrite):
             if each.block in self._added:
                 continue
             self._added.add(each.block)
-            if location is None or not is_good(self._packs, Record(each.block, location)):
+            if location is None or not is_good(self._packs, PackRecord(each.block, location)):
                 new.append((each.block, stored))
         return new
 
@@ -204,7 +204,7 @@ class PackWrite(BlockWrite):
         self.appended = []
 
 
-def is_good(packs: Packs, record: Record) -> bool:
+def is_good(packs: Packs, record: PackRecord) -> bool:
     """Read a record, and return whether it is a good copy of its block. Blocks."""
     if record.location.quarantined:
         return False

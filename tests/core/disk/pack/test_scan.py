@@ -9,12 +9,12 @@ from garage_lite.core.block.pack_format import (
     HEADER_BYTES,
     STORED_BYTES_MAX,
     Location,
-    Record,
+    PackRecord,
     decode_header,
     encode_header,
     whole_pages,
 )
-from garage_lite.core.disk.pack.scan import Finding, scan_pack
+from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
 from garage_lite.core.ports import OpenMode
 from tests.core.blocks_on_disk import named, noise
 from tests.sim.harness.files import PAGE_BYTES, SimFiles
@@ -23,7 +23,7 @@ PACK = b"the pack"
 ids = st.binary(min_size=8, max_size=8)
 offsets = st.integers(0, 2**32 - 1)
 headers = st.builds(
-    Record,
+    PackRecord,
     st.binary(min_size=32, max_size=32),
     st.builds(
         Location, ids, offsets, st.integers(0, STORED_BYTES_MAX), st.booleans(), st.just(False)
@@ -39,7 +39,7 @@ def build(layout):
     for seed, (gap, length) in enumerate(layout):
         content += bytes(gap)
         block = noise(seed, length)
-        records.append(Record(named(block), Location(PACK, len(content), length)))
+        records.append(PackRecord(named(block), Location(PACK, len(content), length)))
         content += encode_header(records[-1]) + block
     return content, records
 
@@ -57,7 +57,7 @@ def scan(content, offset=0, bad_byte=None):
 
 
 def good(stretches):
-    return [stretch.record for stretch in stretches if stretch.finding is Finding.GOOD]
+    return [stretch.record for stretch in stretches if stretch.result is ScanResult.GOOD]
 
 
 @given(headers, ids, offsets)
@@ -109,7 +109,7 @@ def test_a_flipped_bit_costs_only_its_record(layout, data):
     content[byte] ^= 1
     stretches = scan(content)
     assert good(stretches) == [one for one in records if one != hit]
-    corrupt = [one.record for one in stretches if one.finding is Finding.CORRUPT]
+    corrupt = [one.record for one in stretches if one.result is ScanResult.CORRUPT]
     assert corrupt == ([hit] if byte >= at.start else [])
 
 
@@ -118,7 +118,7 @@ def test_a_bad_sector_costs_only_the_records_in_its_page(layout, data):
     content, records = build(layout)
     page = data.draw(st.integers(0, (len(content) - 1) // PAGE_BYTES)) * PAGE_BYTES
     stretches = scan(content, bad_byte=page)
-    assert Finding.UNREADABLE in [one.finding for one in stretches]
+    assert ScanResult.UNREADABLE in [one.result for one in stretches]
     assert good(stretches) == [
         one
         for one in records
