@@ -58,13 +58,11 @@ class BlockOptions:
 
 @dataclass(slots=True)
 class BlockCounts:
-    """Counters since startup. Byte counts refer to uncompressed content, except `stored_bytes`."""
+    """Counters since startup. `stored_bytes` counts blocks as they are on disk."""
 
     written: int = 0
-    written_bytes: int = 0
     stored_bytes: int = 0
     read: int = 0
-    read_bytes: int = 0
     deleted: int = 0
     moved: int = 0
     corrupted: int = 0

@@ -111,7 +111,6 @@ class SingleFileWriter(BlockWrite):
                 await self._single.sync_changes(done)
         context.unreadable.difference_update(distinct)
         context.counts.written += len(puts)
-        context.counts.written_bytes += sum(size for _, size, _ in puts)
         context.counts.stored_bytes += sum(change.stored_bytes for change in done)
 
     async def move(self, copy: BlockCopy, home: BlockDirectory) -> bool:

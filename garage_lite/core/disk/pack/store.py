@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -26,7 +26,6 @@ from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptC
 from garage_lite.core.disk.block.context import (
     READ_ATTEMPTS,
     BlockContext,
-    BlockCounts,
     BlockOptions,
     FileCheckResult,
 )
@@ -75,15 +74,11 @@ STARTUP_SCAN_BYTES: Final = 256 * MIB
 
 
 @dataclass(frozen=True, slots=True)
-class DirectoryStatus:
+class DirectorySpace:
     path: str
     free_bytes: int
     total_bytes: int
     device: int
-    read_only: bool
-    failed: str | None
-    slices: int
-    """The directory's share of new blocks, out of 1,024 slices."""
 
 
 class PackedBlocks:
@@ -378,7 +373,6 @@ class PackedBlocks:
             found = await self._from_good_copy(block, self._io.read)
             self.context.cache_if_small(block, found)
         self.counts.read += 1
-        self.counts.read_bytes += len(found)
         return found
 
     async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
@@ -401,7 +395,6 @@ class PackedBlocks:
         contents = await self.context.read_blocks(read)
         self.context.unreadable.difference_update(blocks[: len(contents)])
         self.counts.read += len(contents)
-        self.counts.read_bytes += sum(map(len, contents))
         return contents
 
     async def get_stored(self, block: BlockHash) -> StoredBlock:
@@ -409,7 +402,6 @@ class PackedBlocks:
         errors as `get`."""
         stored = await self._from_good_copy(block, self._io.read_stored)
         self.counts.read += 1
-        self.counts.read_bytes += stored.size
         return stored
 
     def _read_without_blocking(self, block: BlockHash) -> bytes | None:
@@ -670,24 +662,17 @@ class PackedBlocks:
         self._io.placement = self._io.placement.rebalanced()
         await save_placement(self._state, self._io.placement)
 
-    def status(self) -> tuple[list[DirectoryStatus], BlockCounts]:
-        """Return each directory's status and the counters since startup. Raises StorageFailed."""
-        slices = self._io.placement.shares()
+    def directory_spaces(self) -> list[DirectorySpace]:
+        """Return the space on the disk of each data directory. Raises StorageFailed."""
+        files, paths = self._io.files, [directory.path for directory in self.directories]
         try:
-            directories = [
-                DirectoryStatus(
-                    directory.path,
-                    self._io.files.free_bytes(directory.path),
-                    self._io.files.total_bytes(directory.path),
-                    self._io.files.device(directory.path),
-                    directory.read_only,
-                    directory.failed,
-                    slices.get(directory.id, 0),
+            return [
+                DirectorySpace(
+                    path, files.free_bytes(path), files.total_bytes(path), files.device(path)
                 )
-                for directory in self.directories
+                for path in paths
             ]
         except OSError as error:
             raise storage_error(
                 error, "the free space of a data directory can't be read"
             ) from error
-        return directories, replace(self.counts)

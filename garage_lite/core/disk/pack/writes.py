@@ -117,7 +117,6 @@ class PackWrite(BlockWrite):
             except DiskFull as error:
                 raise context.space.disk_error(error.message) from error
             context.counts.written += len(inputs)
-            context.counts.written_bytes += sum(each.size for each in inputs)
         if sync:
             await self.sync()
 

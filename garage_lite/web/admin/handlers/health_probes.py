@@ -175,7 +175,7 @@ def display_name(context: AdminContext, node: NodeId) -> str:
 def _disks(context: AdminContext) -> list[DiskStatus]:
     disks = []
     try:
-        spaces = {each.path: each for each in context.blocks.files.status()[0]}
+        spaces = {each.path: each for each in context.blocks.files.directory_spaces()}
         for each in context.blocks.files.directories:
             failed = each.failed or each.write_error or (None if each.mounted() else DISK_MISSING)
             if not each.read_only:

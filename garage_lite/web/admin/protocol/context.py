@@ -219,7 +219,7 @@ class AdminContext(StoreContext):
         """Return the space on the disks of all data directories, counting each disk once. Return
         None if a disk does not respond."""
         try:
-            directories, _ = self.blocks.files.status()
+            directories = self.blocks.files.directory_spaces()
         except GarageLiteError:
             return None
         disks = {directory.device: directory for directory in directories}.values()

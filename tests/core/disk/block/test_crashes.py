@@ -164,8 +164,7 @@ def test_a_directory_whose_sync_failed_takes_no_more_blocks() -> None:
         await world.put(CONTENTS[0])
         assert world.refused == 3
         assert await store.get(named(CONTENTS[0])) == CONTENTS[0]
-        (status,) = store.status()[0]
-        assert status.failed
+        assert store.directories[0].failed
         await world.open(ONE)
         await world.put(CONTENTS[1])
         assert world.refused == 3

@@ -60,8 +60,8 @@ async def test_a_block_is_read_back(tmp_path: Path) -> None:
     stored = files_of(tmp_path)
     assert stored[named(A).hex()] == A
     assert len(stored[named(TEXT).hex() + ".zst"]) < len(TEXT) / 10
-    _, counts = blocks.status()
-    assert counts.written == 3 and counts.written_bytes == len(A) + len(TEXT) + 1
+    counts = blocks.counts
+    assert counts.written == 3
     assert counts.stored_bytes == sum(map(len, stored.values()))
 
 
@@ -136,7 +136,7 @@ async def test_missing_and_deleted_blocks(tmp_path: Path) -> None:
     assert not blocks.has(block) and not files_of(tmp_path)
     with pytest.raises(BlockMissing):
         await blocks.get(block)
-    assert blocks.status()[1].deleted == 1
+    assert blocks.counts.deleted == 1
 
 
 @pytest.mark.parametrize("content", [A, TEXT])

@@ -197,8 +197,8 @@ async def test_each_disk_of_two_data_directories_counts_once(
     lone: Lone, disks: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = lone.context.blocks.files
-    (first,), counts = files.status()
+    (first,) = files.directory_spaces()
     second = replace(first, path="/more", device=first.device + disks - 1)
-    monkeypatch.setattr(files, "status", lambda: ([first, second], counts))
+    monkeypatch.setattr(files, "directory_spaces", lambda: [first, second])
     space = (await lone.here("GetNodeInfo"))["dataPartition"]
     assert space["total"] == disks * shutil.disk_usage(tmp_path).total

@@ -27,8 +27,6 @@ __all__ = ["lone"]
 
 CORE: Final = "garage_lite.core."
 FOR_THREADS: Final = {
-    "block.placement",
-    "disk.block.context",
     "disk.block.directories",
     "disk.fs.files",
     "disk.pack.store",
