@@ -15,12 +15,12 @@ GENERATORS = ROOT / ".venv-generators" / "bin"
 
 
 def application(name: str) -> str:
-    """Return the path of a program from packaging/applications.txt. In CI it must be installed."""
+    """Return the path of a program from packaging/lock/applications.txt, which CI must have."""
     return _installed(APPLICATIONS / name)
 
 
 def generator(name: str) -> str:
-    """Like `application`, for a program from packaging/generators.txt."""
+    """Like `application`, for a program from packaging/lock/generators.txt."""
     return _installed(GENERATORS / name)
 
 

@@ -28,6 +28,7 @@ CAUGHT_BY = {
 """For each mutant that few seeds detect, a seed that detects it."""
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.skipif(ONE is not None, reason="one seed is asked for")
 @pytest.mark.timeout(36_000 if "BALLOT_SEEDS" in os.environ else 60)
 @pytest.mark.parametrize("shard", range(SHARDS))

@@ -65,6 +65,7 @@ def test_single_node_gets_its_identity_from_its_kit(single, monkeypatch):
     assert node.cli("node", "id", "-q").startswith(manifest["kit"]["node"])
 
 
+@pytest.mark.tier("cluster")
 def test_cluster_reads_everything_back_through_every_node(three_nodes):
     cluster, manifest = three_nodes
     # A quorum read hides damage on one replica, so check each replica's files first.
@@ -81,6 +82,7 @@ def test_cluster_reads_everything_back_through_every_node(three_nodes):
         assert damage_found(node) == []
 
 
+@pytest.mark.tier("cluster")
 @pytest.mark.parametrize("source", ["snapshot", "kit"])
 def test_cluster_node_is_restored_and_catches_up(three_nodes, source, monkeypatch):
     cluster, manifest = three_nodes

@@ -181,6 +181,7 @@ def test_a_repair_on_a_full_disk_leaves_the_metadata_as_it_was() -> None:
     simulate(test)
 
 
+@pytest.mark.tier("simulated-disks")
 def test_a_repair_can_be_interrupted_anywhere() -> None:
     async def test(site: Site) -> None:
         machine = site.first

@@ -104,6 +104,7 @@ async def upgraded(files):
     await store.close()
 
 
+@pytest.mark.tier("simulated-disks")
 def test_a_power_cut_during_the_upgrade_loses_nothing():
     files, formats = SimFiles(), set()
     run(upgraded(files), 0)

@@ -96,6 +96,7 @@ async def do(cluster: Cluster, verb: Verb, bucket: Bucket) -> None:
     await at(cluster, 1, lambda node: verb(node, bucket))
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("verb", VERBS)
 def test_nothing_acknowledged_goes_with_its_bucket(verb: Verb) -> None:
     async def test(cluster: Cluster) -> None:

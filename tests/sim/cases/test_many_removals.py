@@ -31,6 +31,7 @@ async def left(cluster: Cluster, bucket: Bucket) -> list[bytes]:
     return [entry.key for entry in page.entries]
 
 
+@pytest.mark.tier("simulator")
 @BUCKETS
 def test_a_thousand_take_two_round_trips(bucket: Bucket) -> None:
     async def test(cluster: Cluster) -> None:

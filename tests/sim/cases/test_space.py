@@ -52,6 +52,7 @@ def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
     simulate(test, nodes)
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("has_holes", [True, False])
 @pytest.mark.parametrize("size", [3500, 20_000])
 def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: bool) -> None:

@@ -117,6 +117,7 @@ def play(act: Callable[[Scene], Awaitable[None]], nodes: int = 3, seed: int = 5)
     run(main(), seed)
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("verb", VERBS)
 def test_what_was_there_when_versioning_was_enabled_stays(verb: Verb, nodes: int) -> None:
@@ -305,6 +306,7 @@ def test_enabling_that_lost_a_replica_half_way_is_not_acknowledged_when_repeated
     play(act)
 
 
+@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("verb", [put_if, delete_if, complete])
 @pytest.mark.parametrize("is_accepted", [False, True], ids=["rejected by all", "accepted by one"])
 def test_a_conditional_write_that_meets_the_change_takes_effect_once(

@@ -86,6 +86,7 @@ def test_a_crashed_node_goes_on() -> None:
     assert run(_goes_on_after(5), 5) > 20
 
 
+@pytest.mark.tier("simulated-disks")
 @pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("forever", [False, True])
 def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> None:

@@ -17,8 +17,7 @@ from tests.core.disk.lsm.crash_workloads import (
 STATES_MIN = 12_000
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("simulated-disks")) for n in range(1, 6))]
-)
+@pytest.mark.tier("simulated-disks")
+@pytest.mark.parametrize("seed", range(6))
 def test_every_crash_keeps_what_was_acknowledged(seed: int) -> None:
     assert crash_states(seed, 120, 4) >= STATES_MIN // 6

@@ -44,6 +44,7 @@ KEYS = [
 ]
 
 
+@pytest.mark.tier("simulated-disks")
 @pytest.mark.parametrize("seed", range(3))
 def test_a_power_cut_at_any_moment_leaves_nothing_to_repair(seed: int) -> None:
     files = SimFiles()
@@ -225,6 +226,7 @@ def test_a_repair_that_lost_rows_is_told_to_the_node() -> None:
     assert any(QUARANTINE_DIRECTORY in line for line in told)
 
 
+@pytest.mark.tier("simulated-disks")
 def test_a_repair_cut_at_any_point_can_be_begun_again() -> None:
     damaged = copied(STORE)
     for part in (SEGMENT, LOG):

@@ -94,6 +94,7 @@ def calls_of_a_run(count: int) -> int:
     return files.calls
 
 
+@pytest.mark.tier("simulated-disks")
 @pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("forever", [False, True])
 def test_whichever_call_fails_nothing_acknowledged_is_lost(error: int, forever: bool) -> None:
