@@ -40,7 +40,7 @@ def test_a_run_starts_when_due_and_ends_with_the_next_one_planned() -> None:
     waiting = first_state(NOW, RANDOM)
     assert waiting.advanced(waiting.due_us - 1) == waiting
     running = waiting.advanced(waiting.due_us)
-    assert running.phase is ScrubPhase.RUNNING and (running.catalog, running.leaf) == (b"", 0)
+    assert running.phase is ScrubPhase.RUNNING and (running.directory, running.leaf) == (b"", 0)
     done = replace(running, directory=b"d", leaf=9).completed(NOW, RANDOM)
     assert done == ScrubState(ScrubPhase.WAITING, next_run_us(NOW, RANDOM), completed_us=NOW)
 
