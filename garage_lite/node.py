@@ -288,7 +288,7 @@ def _buckets(
         holds_items=k2v.holds_any,
         replicas=replicas,
         features=features,
-        initial_documents=lambda: new_bucket_documents(catalog.setting, features.require_storable),
+        initial_documents=lambda: new_bucket_documents(catalog.setting),
     )
 
 

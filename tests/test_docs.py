@@ -14,6 +14,7 @@ from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
 from garage_lite.services.operations import OPERATIONS as ADMIN_OPERATIONS
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
+from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS
 from tests.web.admin.garage_series import SERIES
 
@@ -68,7 +69,7 @@ def test_set_up_is_one_line_each() -> None:
 def test_s3_operations() -> None:
     table = section(PAGES["s3.md"], "Supported operations")
     claimed = " ".join(cells[1] for cells in rows(table)).split()
-    assert sorted(claimed) == sorted(name for name, each in OPERATIONS.items() if each.implemented)
+    assert sorted(claimed) == sorted(HANDLERS)
     for name, text in EVERYTHING.items():
         named = set(re.findall(r"\b[A-Z][a-z]+(?:[A-Z][a-z0-9]+)+\b", text)) & set(OPERATIONS)
         assert named <= set(claimed), f"{name} names an operation that is not built"

@@ -309,7 +309,6 @@ def _s3_context(node: Node, admin: AdminContext) -> S3Context:
     s3 = node.config.s3_api
     return S3Context(
         catalog=node.catalog,
-        require_feature=node.features.require_storable,
         objects=node.objects,
         uploads=node.uploads,
         copies=node.copies,

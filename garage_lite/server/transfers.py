@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.net.mesh.mesh import Mesh
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
@@ -29,7 +29,7 @@ def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[
     async def load() -> Imports:
         from garage_lite.services.transfer.importing.service import Imports
 
-        access = BucketAccess(node.buckets, node.catalog, node.features.require_storable)
+        access = BucketConfig(node.buckets, node.catalog)
         store = node.storage, node.objects, node.uploads, access, node.keys
         return await Imports.load(ImportContext(*store, node.workers.runner, files, directory))
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.errors import DiskFull, NotAllowedHere
+from garage_lite.core.errors import DiskFull
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.notifications.events import event_message
 from garage_lite.core.model.notifications.rules import TARGETS
@@ -180,10 +179,8 @@ async def test_bad_rules_change_nothing(w):
 
 
 async def test_rules_need_the_feature_but_an_empty_configuration_does_not(tmp_path):
-    def refuse(feature):
-        raise NotAllowedHere(f"{feature.title} needs newer nodes.")
-
-    async with Notifying(tmp_path, wrap=lambda c: replace(c, require_feature=refuse)) as w:
+    async with Notifying(tmp_path) as w:
+        w.buckets.features.level = 1
         assert b"needs newer nodes" in (await w.configure(config(*ALL))).body
         assert (await w.configure("")).status == 200
         assert not w.settings.documents.entries

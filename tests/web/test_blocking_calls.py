@@ -202,6 +202,7 @@ def s3_context(node: Node) -> S3Context:
         node.platform.clock,
         node.platform.entropy,
         S3Settings("garage"),
+        has_layout=lambda: node.layout.ready,
     )
 
 

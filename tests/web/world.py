@@ -23,7 +23,6 @@ from botocore.config import Config
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.store.access_keys import AccessKeys
-from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.writer import StoreOptions
@@ -33,8 +32,8 @@ from garage_lite.web.http.server import HttpListener
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.xml import Element, parse
 from garage_lite.web.s3.service import S3Service
+from tests.core.lone_buckets import lone_buckets
 from tests.core.store.world import OPTIONS, TestClock, World
-from tests.core.tables_on_disk import no_k2v_items
 from tests.sigv4 import UNSIGNED, Signer
 from tests.web.listener import listen
 
@@ -146,9 +145,7 @@ class S3World(World):
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         self.names = await CatalogCache.load(self.tables)
-        self.buckets = Buckets(
-            self.tables, self.clock, self.storage.entropy, holds_items=no_k2v_items
-        )
+        self.buckets = lone_buckets(self.tables, self.clock, self.storage.entropy)
         self.keys = AccessKeys(self.tables, self.names, self.clock, self.storage.entropy)
         self.key = await self.new_key("main")
         self.context = self._wrap(
@@ -162,6 +159,7 @@ class S3World(World):
                 self.clock,
                 SystemEntropy(),
                 S3Settings(REGION, self._root_domain),
+                has_layout=lambda: True,
             )
         )
         self.server = await listen(

@@ -74,7 +74,8 @@ class Bucket:
 
     `aliases` and `local_aliases` mirror the alias rows (name -> True, "KEYID:name" -> True), as in
     Garage. `keys` maps access key ids to Permission bits. Each setting is a plain document (a dict
-    of str, int, bool and list values), or None if it was never set.
+    of str, int, bool and list values), or None if it was never set. Each is declared in
+    core/store/bucket_settings.py.
     """
 
     id: BucketId

@@ -25,8 +25,10 @@ from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.configuration import (
+    YEARS_MAX,
     DefaultRetention,
     LockMode,
+    days_of_years,
     default_retention,
     is_lock_enabled,
     with_lock,
@@ -39,8 +41,8 @@ VAULT_RULE: Final = "garage-lite-vault"
 MAX_RETENTION: Final = "max-retention"
 CLIENT_SKEW_MS: Final = 15 * 60_000
 """Tolerance for a date that a client has computed from its own clock."""
-_VAULT: Final = "vault"
-_FORMER: Final = "vault-former"
+IS_VAULT: Final = "vault"
+FORMER_PERIODS: Final = "vault-former"
 _FORMER_MAX: Final = 8
 _WRITTEN: Final = "written"
 
@@ -62,14 +64,16 @@ def is_vault(bucket: Bucket) -> bool:
         return False
     rules = (bucket.lifecycle.value or {}).get("rules", ())
     return (
-        bool(bucket.documents.get(_VAULT))
+        bool(bucket.documents.get(IS_VAULT))
         or any(rule.get("id") == VAULT_RULE for rule in rules)
         or any(grant.access is Access.VAULT for grant in grants_of(bucket))
     )
 
 
 def former_locks(bucket: Bucket) -> list[VaultLock]:
-    return [VaultLock(LockMode.COMPLIANCE, *each) for each in bucket.documents.get(_FORMER) or ()]
+    return [
+        VaultLock(LockMode.COMPLIANCE, *each) for each in bucket.documents.get(FORMER_PERIODS) or ()
+    ]
 
 
 def vault_locks(bucket: Bucket) -> list[VaultLock]:
@@ -82,9 +86,9 @@ def vault_locks(bucket: Bucket) -> list[VaultLock]:
 
 def with_vault_recorded(bucket: Bucket, stamp: int) -> Bucket:
     """Return the bucket with the record that it is a vault, if it is one."""
-    if bucket.documents.get(_VAULT) or not is_vault(bucket):
+    if bucket.documents.get(IS_VAULT) or not is_vault(bucket):
         return bucket
-    return replace(bucket, documents=bucket.documents.set(_VAULT, True, stamp))
+    return replace(bucket, documents=bucket.documents.set(IS_VAULT, True, stamp))
 
 
 def with_default_retention(
@@ -96,10 +100,10 @@ def with_default_retention(
         return with_vault_recorded(bucket, stamp)  # Its timestamp tells when it last changed.
     promised_ms = _compliance_ms(old)
     if _compliance_ms(default) < promised_ms and is_vault(bucket):
-        former = _with_former(documents.get(_FORMER) or [], promised_ms, now_ms)
-        documents = documents.set(_FORMER, former, stamp)
-    if default is None and documents.get(_VAULT):
-        documents = documents.set(_VAULT, None, stamp)
+        former = _with_former(documents.get(FORMER_PERIODS) or [], promised_ms, now_ms)
+        documents = documents.set(FORMER_PERIODS, former, stamp)
+    if default is None and documents.get(IS_VAULT):
+        documents = documents.set(IS_VAULT, None, stamp)
     changed = with_lock(replace(bucket, documents=documents), default, stamp)
     return with_vault_recorded(changed, stamp)
 
@@ -157,6 +161,13 @@ def max_retention_days(bucket: Bucket) -> int | None:
     if days is None and (default := default_retention(bucket)) is not None and is_vault(bucket):
         return default.period_ms // DAY_MS
     return days
+
+
+def check_max_days(days: int) -> None:
+    if not 0 < days <= days_of_years(YEARS_MAX):
+        raise InvalidRetentionPeriod(
+            f"The maximum retention must be between 1 day and {YEARS_MAX} years."
+        )
 
 
 def check_default(bucket: Bucket, default: DefaultRetention | None) -> None:

@@ -2,7 +2,8 @@
 coordinators. This package knows nothing of HTTP, and callers authorize requests first.
 
     buckets         create and delete buckets; aliases, permissions and configuration
-    access          a bucket's policy, public access block and object ownership
+    bucket_settings the table of a bucket's settings
+    bucket_config   validate and change those settings
     access_keys     create, import, update and delete access keys
     admin_tokens    create, verify, update and delete admin tokens
     password_hash   Argon2id hashing within the memory budget

@@ -12,19 +12,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.codec import canonical
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
     BucketAlreadyExists,
     BucketAlreadyOwned,
     BucketNotEmpty,
-    InvalidRetentionPeriod,
     NoSuchAccessKey,
     NoSuchBucket,
     NoSuchUpload,
@@ -36,9 +34,7 @@ from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.object_lock.configuration import (
-    YEARS_MAX,
     DefaultRetention,
-    days_of_years,
     default_retention,
     is_lock_enabled,
     with_lock,
@@ -53,13 +49,20 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.model.vault import (
-    MAX_RETENTION,
     check_default,
     check_default_by_key,
     with_default_retention,
     with_vault_recorded,
 )
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.store.bucket_settings import (
+    MAX_RETENTION,
+    NEEDS,
+    OBJECT_LOCK,
+    VERSIONING,
+    stored_register,
+    with_stored,
+)
 from garage_lite.core.store.catalog.bucket_deletion import FencedScan, close_for_deletion
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
@@ -85,9 +88,7 @@ from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.quotas import read_counters
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.wire.features import Feature
 
-Setting = Literal["website", "cors", "lifecycle", "quotas", "tags", "policy", "acl"]
 HoldsItems = Callable[[BucketId, Sequence[Update]], Awaitable[bool]]
 """Callback that returns whether a bucket holds data other than objects. The given rows are pushed
 to each replica before it responds."""
@@ -128,16 +129,16 @@ class Buckets:
         entropy: Entropy,
         *,
         holds_items: HoldsItems,
+        replicas: BucketFlush | None,
+        features: FeatureGate,
+        initial_documents: Callable[[], Mapping[str, Any]],
         allow_punycode: bool = False,
-        replicas: BucketFlush | None = None,
-        features: FeatureGate | None = None,
-        initial_documents: Callable[[], Mapping[str, Any]] = dict,
     ) -> None:
-        """`replicas` and `features` may be None only on a node that has no peers.
+        """`replicas` may be None only on a node that has no peers.
 
-        `initial_documents` returns the `Bucket.documents` of a new bucket, or raises to refuse it.
+        `initial_documents` returns the `Bucket.documents` of a new bucket.
         """
-        self._features = features
+        self.features = features
         self._initial_documents = initial_documents
         self._replicas = replicas
         self._tables = tables
@@ -216,7 +217,8 @@ class Buckets:
         bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
         bucket = Bucket(bucket_id, self._clock.now_ms())
         for name, document in self._initial_documents().items():
-            bucket = replace(bucket, documents=bucket.documents.set(name, canonical(document), 0))
+            self.require_features(name, document)
+            bucket = with_stored(bucket, name, document, 0)
         if not object_lock:
             return bucket
         self._require_lock_support()
@@ -375,44 +377,47 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
+    def require_features(self, name: str, stored: Any, before: Any = None) -> None:
+        """Raise NotAllowedHere unless every node supports this stored form of a setting, apart from
+        what `before` needs too. Raises KeyError if bucket_settings.py does not declare the name."""
+        needs = NEEDS[name]
+        for feature in () if stored is None else needs(stored):
+            if before is None or feature not in needs(before):
+                self.features.require_storable(feature)
+
     async def configure(
         self,
         bucket_id: BucketId,
-        settings: Mapping[Setting, Any],
+        settings: Mapping[str, Any],
         *,
         based_on: Bucket | None = None,
+        edited_from: Bucket | None = None,
     ) -> None:
-        """Set configuration documents in one step. None resets a setting.
+        """Store settings by name in one step. None resets a setting.
 
-        The caller must validate the documents. Raises OperationAborted if one of these settings
-        is no longer as in `based_on`.
+        The values must be valid and in their stored form, which `BucketConfig.set` ensures. Raises
+        OperationAborted if one of these settings is no longer as in `based_on`.
+
+        Raises NotAllowedHere if a node does not support a value. Features that the setting needs
+        in `edited_from` are not required again, so that a part of a setting can always be removed.
         """
+        if VERSIONING.name in settings or OBJECT_LOCK.name in settings:
+            raise AssertionError("versioning and Object Lock have methods of their own")
+        for name, stored in settings.items():
+            before = edited_from and stored_register(edited_from, name).value
+            self.require_features(name, stored, before)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
-            if based_on and any(getattr(bucket, n) != getattr(based_on, n) for n in settings):
-                raise OperationAborted
-            changed = {name: getattr(bucket, name).set(settings[name], stamp) for name in settings}
             # The change may remove what makes the bucket a vault, or add it.
-            bucket = replace(with_vault_recorded(bucket, stamp), **changed)
-            return [bucket_update(with_vault_recorded(bucket, stamp))]
-
-        await write_edit(self._tables, edit)
-
-    async def set_documents(self, bucket_id: BucketId, documents: Mapping[str, Any]) -> None:
-        """Set entries of `Bucket.documents` in one step. None removes an entry.
-
-        Older nodes cannot read the row afterwards, so call `FeatureGate.require_storable` first.
-        Removing what is not set changes nothing, and needs no such call.
-        """
-
-        def edit(view: View, stamp: int) -> list[Update]:
-            bucket = stored_bucket(view, bucket_id)
-            changed = bucket.documents
-            for name, document in documents.items():
-                if document is not None or changed.entries:
-                    changed = changed.set(name, canonical(document), stamp)
-            return [bucket_update(replace(bucket, documents=changed))]
+            changed = with_vault_recorded(bucket, stamp)
+            for name, stored in settings.items():
+                if based_on and stored_register(bucket, name) != stored_register(based_on, name):
+                    raise OperationAborted
+                changed = with_stored(changed, name, stored, stamp)
+            if MAX_RETENTION.name in settings:
+                check_default(changed, default_retention(changed))
+            return [bucket_update(with_vault_recorded(changed, stamp))]
 
         await write_edit(self._tables, edit)
 
@@ -460,31 +465,8 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
-    async def set_max_retention(self, bucket_id: BucketId, days: int | None) -> None:
-        """Limit for how long access keys may lock data, now or once the bucket has Object Lock.
-
-        None removes the limit. Raises InvalidRetentionPeriod, or NotAllowedHere if a node is too
-        old to enforce it.
-        """
-        if days is not None and not 0 < days <= days_of_years(YEARS_MAX):
-            raise InvalidRetentionPeriod(
-                f"The maximum retention must be between 1 day and {YEARS_MAX} years."
-            )
-        if days is not None and self._features is not None:
-            self._features.require_storable(Feature.LOCK_LIMITS)
-
-        def edit(view: View, stamp: int) -> list[Update]:
-            bucket = stored_bucket(view, bucket_id)
-            if days is not None or bucket.documents.entries:
-                bucket = replace(bucket, documents=bucket.documents.set(MAX_RETENTION, days, stamp))
-            check_default(bucket, default_retention(bucket))
-            return [bucket_update(bucket)]
-
-        await write_edit(self._tables, edit)
-
     def _require_lock_support(self) -> None:
-        if self._features is not None:
-            self._features.require_storable(Feature.OBJECT_LOCK)
+        self.require_features(OBJECT_LOCK.name, {})
         if not self._tables.linearizable:
             raise NotAllowedHere('Object Lock needs consistency_mode = "consistent".')
 

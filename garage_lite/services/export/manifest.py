@@ -11,17 +11,15 @@ import json
 import re
 from typing import Any, Final
 
-from garage_lite.core.model.access.settings import access_documents
-from garage_lite.core.model.buckets import Bucket, Permission, Versioning
-from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
+from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
-from garage_lite.core.model.tags import from_attributes, from_document
-from garage_lite.core.model.vault import MAX_RETENTION, is_vault
-from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
+from garage_lite.core.model.tags import from_attributes
+from garage_lite.core.model.vault import former_locks, is_vault
+from garage_lite.core.store.bucket_settings import SETTINGS
 from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import BucketFacts, Entry
-from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
 from garage_lite.web.admin.protocol.fields import format_date
 
 FORMAT: Final = 1
@@ -124,8 +122,6 @@ def bucket_record(bucket: BucketFacts, source: str, all_versions: bool, now_ms: 
 
 
 def _settings(bucket: Bucket) -> Record:
-    website, cors, lifecycle = bucket.website.value, bucket.cors.value, bucket.lifecycle.value
-    max_size, max_objects = bucket.quotas.value or (None, None)
     rights = (Permission.READ, Permission.WRITE, Permission.OWNER)
     return {
         "created": format_date(bucket.created_ms),
@@ -135,17 +131,10 @@ def _settings(bucket: Bucket) -> Record:
             key_id: [str(right.name).lower() for right in rights if right & granted]
             for key_id, granted in bucket.keys.items()
         },
-        "versioning": Versioning(bucket.versioning.value).name.lower(),
-        "encryption": ALGORITHM if encrypts_by_default(bucket) else None,
-        "quotas": {"maxSize": max_size, "maxObjects": max_objects},
-        "websiteConfig": None if website is None else website_json(website),
-        "corsRules": None if cors is None else cors_json(cors),
-        "lifecycleRules": None if lifecycle is None else lifecycle_json(lifecycle),
-        "tags": dict(from_document(bucket.tags.value)),
-        "policy": None if bucket.policy.value is None else bucket.policy.value["text"],
-        "acl": bucket.acl.value,
-        **access_documents(bucket),
-        "objectLock": bucket.documents.get(LOCK_DOCUMENT),
+        **{setting.json_name: setting.json(bucket) for setting in SETTINGS},
         "vault": is_vault(bucket),
-        "maxRetentionDays": bucket.documents.get(MAX_RETENTION),
+        "formerVaultPeriods": [
+            {"days": lock.period_ms // DAY_MS, "ended": format_date(lock.ended_ms or 0)}
+            for lock in former_locks(bucket)
+        ],
     }

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from garage_lite.core.model.notifications.rules import (
     DOCUMENT,
-    TARGETS,
     Rule,
     arn_of,
-    check_rules,
     document_of,
     rules_of,
-    target_of,
 )
-from garage_lite.core.wire.features import Feature
-from garage_lite.web.admin.handlers.buckets import existing_bucket
+from garage_lite.core.model.setting_json import notifications_json
+from garage_lite.core.store.bucket_settings import NOTIFICATIONS
+from garage_lite.web.admin.handlers.buckets import config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
@@ -27,7 +24,7 @@ from garage_lite.web.admin.protocol.operation import changes, reads
 async def list_rules(context: AdminContext, fields: AdminFields) -> Any:
     bucket_id = fields.text("bucketId")
     fields.end()
-    return _rules_json(rules_of(existing_bucket(context, bucket_id)))
+    return notifications_json(rules_of(existing_bucket(context, bucket_id)))
 
 
 @changes("AddNotificationRule", password=False, needs_quorum=True)
@@ -42,12 +39,10 @@ async def add_rule(context: AdminContext, fields: AdminFields) -> Any:
         suffix=fields.optional_text("suffix") or "",
     )
     fields.end()
-    context.features.require_storable(Feature.NOTIFICATIONS)
     bucket = existing_bucket(context, bucket_id)
     rules = [*rules_of(bucket), rule]
-    check_rules(rules, context.catalog.setting(TARGETS) or {})
-    await context.buckets.set_documents(bucket.id, {DOCUMENT: document_of(rules)})
-    return _rules_json(rules)
+    await config_of(context).set(bucket, NOTIFICATIONS, document_of(rules))
+    return notifications_json(rules)
 
 
 @changes("RemoveNotificationRule", password=False, needs_quorum=True)
@@ -58,18 +53,5 @@ async def remove_rule(context: AdminContext, fields: AdminFields) -> Any:
     rules = [rule for rule in rules_of(bucket) if rule["id"] != rule_id]
     if len(rules) == len(rules_of(bucket)):
         raise bad_request(f"The bucket has no notification rule with the id {rule_id[:255]!r}.")
-    await context.buckets.set_documents(bucket.id, {DOCUMENT: document_of(rules)})
-    return _rules_json(rules)
-
-
-def _rules_json(rules: Sequence[Rule]) -> list[dict[str, Any]]:
-    return [
-        {
-            "id": rule["id"],
-            "target": target_of(rule["arn"]),
-            "events": rule["events"],
-            "prefix": rule["prefix"],
-            "suffix": rule["suffix"],
-        }
-        for rule in rules
-    ]
+    await context.buckets.configure(bucket.id, {DOCUMENT: document_of(rules)}, edited_from=bucket)
+    return notifications_json(rules)

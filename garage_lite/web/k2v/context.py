@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -21,5 +21,5 @@ class K2vContext:
     region: str
     strict_region: bool = False
     """Whether signatures for another region are rejected."""
-    has_layout: Callable[[], bool] = lambda: True
+    has_layout: Callable[[], bool] = field(kw_only=True)
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""

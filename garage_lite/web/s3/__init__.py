@@ -5,6 +5,7 @@ dispatch   routing, authentication and authorization of a request
 probes     MinIO's health checks
 share_links   downloads through share links
 protocol/  the wire format: requests, headers, XML and errors
+documents/ readers and writers of bucket settings
 auth/      signatures, POST policies and permissions
 body/      decoding and verification of request bodies
 handlers/  the operations

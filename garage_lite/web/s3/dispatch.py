@@ -35,30 +35,24 @@ from garage_lite.web.s3.body.chunk_signatures import SeedSignature
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers import (
+    acl,
     buckets,
     copy,
     cors,
-    encryption,
     get,
-    lifecycle,
     listing,
     multipart,
-    notification,
     object_lock,
     post,
     put,
+    settings,
     tagging,
     unconfigured,
-    website,
 )
-from garage_lite.web.s3.handlers.access import acl
-from garage_lite.web.s3.handlers.access import settings as access
-from garage_lite.web.s3.handlers.access.objects import check_object
+from garage_lite.web.s3.handlers.object_access import check_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
-    IMPLEMENTED,
-    UNCONFIGURED,
     RequiredPermission,
     Scope,
     find_operation,
@@ -75,37 +69,19 @@ HANDLERS: Final[dict[str, Handler]] = {
     "CreateBucket": buckets.create_bucket,
     "CreateMultipartUpload": multipart.create_multipart_upload,
     "DeleteBucket": buckets.delete_bucket,
-    "DeleteBucketCors": cors.delete_bucket_cors,
-    "DeleteBucketEncryption": encryption.delete_bucket_encryption,
-    "DeleteBucketLifecycle": lifecycle.delete_bucket_lifecycle,
-    "DeleteBucketOwnershipControls": access.delete_ownership_controls,
-    "DeleteBucketPolicy": access.delete_bucket_policy,
-    "DeleteBucketTagging": tagging.delete_bucket_tagging,
-    "DeleteBucketWebsite": website.delete_bucket_website,
     "DeleteObject": put.delete_object,
     "DeleteObjectTagging": tagging.delete_object_tagging,
     "DeleteObjects": put.delete_objects,
-    "DeletePublicAccessBlock": access.delete_public_access_block,
     "GetBucketAcl": acl.get_bucket_acl,
-    "GetBucketCors": cors.get_bucket_cors,
-    "GetBucketEncryption": encryption.get_bucket_encryption,
-    "GetBucketLifecycleConfiguration": lifecycle.get_bucket_lifecycle,
     "GetBucketLocation": buckets.get_bucket_location,
-    "GetBucketNotificationConfiguration": notification.get_configuration,
-    "GetBucketOwnershipControls": access.get_ownership_controls,
-    "GetBucketPolicy": access.get_bucket_policy,
-    "GetBucketPolicyStatus": access.get_bucket_policy_status,
-    "GetBucketTagging": tagging.get_bucket_tagging,
-    "GetBucketVersioning": buckets.get_bucket_versioning,
-    "GetBucketWebsite": website.get_bucket_website,
+    "GetBucketPolicy": settings.get_bucket_policy,
+    "GetBucketPolicyStatus": settings.get_bucket_policy_status,
     "GetObject": get.get_object,
     "GetObjectAttributes": get.get_object_attributes,
     "GetObjectLegalHold": object_lock.get_legal_hold,
-    "GetObjectLockConfiguration": object_lock.get_configuration,
     "GetObjectRetention": object_lock.get_retention,
     "GetObjectAcl": acl.get_object_acl,
     "GetObjectTagging": tagging.get_object_tagging,
-    "GetPublicAccessBlock": access.get_public_access_block,
     "HeadBucket": buckets.head_bucket,
     "HeadObject": get.head_object,
     "ListBuckets": buckets.list_buckets,
@@ -116,28 +92,17 @@ HANDLERS: Final[dict[str, Handler]] = {
     "ListParts": multipart.list_parts,
     "PostObject": post.post_object,
     "PutBucketAcl": acl.put_bucket_acl,
-    "PutBucketCors": cors.put_bucket_cors,
-    "PutBucketEncryption": encryption.put_bucket_encryption,
-    "PutBucketLifecycleConfiguration": lifecycle.put_bucket_lifecycle,
-    "PutBucketNotificationConfiguration": notification.put_configuration,
-    "PutBucketOwnershipControls": access.put_ownership_controls,
-    "PutBucketPolicy": access.put_bucket_policy,
-    "PutBucketTagging": tagging.put_bucket_tagging,
-    "PutBucketVersioning": buckets.put_bucket_versioning,
-    "PutBucketWebsite": website.put_bucket_website,
+    "PutBucketPolicy": settings.put_bucket_policy,
     "PutObject": put.put_object,
     "PutObjectLegalHold": object_lock.put_legal_hold,
-    "PutObjectLockConfiguration": object_lock.put_configuration,
     "PutObjectRetention": object_lock.put_retention,
     "PutObjectAcl": acl.put_object_acl,
-    "PutPublicAccessBlock": access.put_public_access_block,
     "PutObjectTagging": tagging.put_object_tagging,
     "UploadPart": multipart.upload_part,
     "UploadPartCopy": copy.upload_part_copy,
-    **{name: unconfigured.handler(name) for name in UNCONFIGURED},
+    **unconfigured.HANDLERS,
+    **settings.HANDLERS,
 }
-if HANDLERS.keys() != IMPLEMENTED:
-    raise AssertionError("the operations that are built are those with a handler")
 
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
 _WRITE: Final = RequiredPermission.WRITE
@@ -210,13 +175,13 @@ async def _dispatch(
         await catalog.fetch_latest()
         authorize(context, request)
     operation = request.operation
-    if not operation.implemented:
+    handler = HANDLERS.get(operation.name)
+    if handler is None:
         raise S3Error(
             "NotImplemented", f"{operation.name} is not implemented.", ("Operation", operation.name)
         )
-    handler = HANDLERS[operation.name]
     if operation.permission is _WRITE:
-        notification.record_origin(request)
+        settings.record_origin(request)
     if request.method in _CHANGES_SETTINGS and request.scope is Scope.BUCKET:
         context.buckets.admit_setting(_setting_bytes(request))
     body = None

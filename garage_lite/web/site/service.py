@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Final
 
@@ -64,7 +64,7 @@ class SiteContext:
     root_domain: str | None = None
     host_in_metrics: bool = False
     """Whether request metrics are also labelled by website."""
-    has_layout: Callable[[], bool] = lambda: True
+    has_layout: Callable[[], bool] = field(kw_only=True)
     trusted_proxies: tuple[str, ...] = ()
     alias_of: Callable[[str], str] | None = None
     """Returns the bucket alias for a host, in place of the rule with `root_domain`."""

@@ -17,7 +17,8 @@ from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from garage_lite.system import SystemEntropy
-from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
+from tests.core.lone_buckets import lone_buckets
+from tests.core.tables_on_disk import TablesOnDisk
 
 
 @dataclass
@@ -54,7 +55,7 @@ async def services(tmp_path: Path) -> AsyncIterator[CatalogServices]:
     yield CatalogServices(
         disk,
         catalog,
-        Buckets(disk.tables, disk.clock, SystemEntropy(), holds_items=no_k2v_items),
+        lone_buckets(disk.tables, disk.clock, SystemEntropy()),
         AccessKeys(disk.tables, catalog, disk.clock, SystemEntropy()),
     )
     await disk.close()

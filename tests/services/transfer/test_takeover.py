@@ -13,7 +13,8 @@ from aiohttp.test_utils import RawTestServer
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.object_lock.configuration import default_retention, is_lock_enabled
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import POLICY
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.takeover.garage import GarageTakeover
@@ -87,7 +88,7 @@ class Source:
 
 def access_of(lone):
     context = lone.context
-    return BucketAccess(context.buckets, context.catalog, context.features.require_storable)
+    return BucketConfig(context.buckets, context.catalog)
 
 
 def photos(lone):
@@ -199,7 +200,7 @@ async def test_changing_the_policy_here_does_not_take_the_website_down(lone):
     deny = statement("Deny", Resource="arn:aws:s3:::photos/private/*")
     settings = {"policy": policy(deny), "website": WEBSITE}
     await run(lone, settings, server="garage-lite")
-    await access_of(lone).set_policy(photos(lone), None)
+    await access_of(lone).set(photos(lone), POLICY, None)
     notes = await run(lone, settings, server="garage-lite")
     assert photos(lone).website.value and photos(lone).policy.value is None
     assert "conflict" in notes and "skipped" not in notes

@@ -116,7 +116,7 @@ def test_junk_leaves_the_reserve_to_the_owner_and_to_real_deletions(junk, nodes)
         await asyncio.sleep(10)
         await last.run(lambda node: node.keys.delete(key.id))
         await last.run(lambda node: node.buckets.configure(BUCKET.id, {"quotas": [1, 1]}))
-        await last.run(lambda node: node.buckets.set_documents(BUCKET.id, {"never set": None}))
+        await last.run(lambda node: node.buckets.configure(BUCKET.id, {"encryption": None}))
         await last.run(lambda node: node.objects.delete(BUCKET, b"never existed"))
         for bucket in (BUCKET, VERSIONED):
             await last.run(lambda node, bucket=bucket: node.objects.delete(bucket, b"real"))

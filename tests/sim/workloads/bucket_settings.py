@@ -9,26 +9,25 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from garage_lite.core.store.buckets import Setting
 from garage_lite.node import Node
 from tests.sim.harness.clients import Client
 from tests.sim.harness.cluster import SimNode
 from tests.sim.harness.history import Kind, Operation
 from tests.sim.harness.simulation import Run
 
-SETTINGS: Final[tuple[Setting, ...]] = ("website", "cors", "lifecycle", "quotas")
+SETTINGS: Final = ("website", "cors", "lifecycle", "quotas")
 OPERATORS: Final = 3
 STEPS: Final = 8
 
 
 class Operator(Client):
-    async def configure(self, names: list[Setting]) -> None:
+    async def configure(self, names: list[str]) -> None:
         """Change several settings in one operation, as the Admin API's UpdateBucket does."""
         value = self.journal.value()
         operations = [self._begin(Kind.PUT, name, value) for name in names]
 
         async def change(node: Node) -> None:
-            documents: dict[Setting, Any] = {name: [value] for name in names}
+            documents: dict[str, Any] = {name: [value] for name in names}
             await node.buckets.configure(self.bucket.id, documents)
 
         whole = Operation(self.name, Kind.PUT, "", self._now())

@@ -27,7 +27,6 @@ from garage_lite.core.net.rpc.peers import Cluster, NoPeers
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.admin_tokens import AdminTokens
-from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
@@ -50,9 +49,10 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.service import AdminEndpoint, HttpPort, open_port
 from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.layout.build import GB, node
+from tests.core.lone_buckets import lone_buckets
 from tests.core.lone_keyring import lone_keyring
 from tests.core.single_node_sync import lone_sync
-from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
+from tests.core.tables_on_disk import TablesOnDisk
 
 HERE = node(1)
 TOKEN = "s3cr3t-admin-token"
@@ -141,16 +141,17 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     for_jobs = JobServices(
         catalog, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
     )
+    features = FeatureGate(layout, NoPeers(), state)
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=catalog,
-        buckets=Buckets(tables, disk.clock, entropy, holds_items=no_k2v_items),
+        buckets=lone_buckets(tables, disk.clock, entropy, features=features),
         keys=AccessKeys(tables, catalog, disk.clock, entropy),
         uploads=Uploads(storage),
         storage=storage,
         layout=layout,
-        features=FeatureGate(layout, NoPeers(), state),
+        features=features,
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         workers=workers,

@@ -112,7 +112,7 @@ async def test_a_copy_keeps_the_acl_unless_it_is_blocked(bucket, lone, acl, bloc
     await bucket.put(b"k", b"new")
     if blocked:
         block = {PUBLIC_ACCESS_BLOCK: [Block.NEW_ACLS.value]}
-        await lone.context.buckets.set_documents(bucket.id, block)
+        await lone.context.buckets.configure(bucket.id, block)
     assert counts(await bucket.restore(then)) == (1, 0, 0, 0)
     assert (await lone.objects.head(bucket.id, b"k")).attributes.get(ACL_ATTRIBUTE) == expected
     assert counts(await bucket.restore(then)) == (0, 0, 1, 0)

@@ -173,14 +173,14 @@ async def test_every_public_route_is_reported_blocked_and_closed(lone):
     website = {"websiteAccess": {"enabled": True, "indexDocument": "index.html"}}
     await lone.do("UpdateBucket", {"id": bucket.hex, "body": website})
     await buckets.configure(bucket.id, {"acl": "public-read"})
-    await buckets.set_documents(bucket.id, {OWNERSHIP: "ObjectWriter"})
+    await buckets.configure(bucket.id, {OWNERSHIP: "ObjectWriter"})
     shown = await switch(bucket, "SetBucketPublic", True)
     assert shown["publicRoutes"] == ["policy", "acl", "objectAcls", "website"]
-    await buckets.set_documents(bucket.id, {PUBLIC_ACCESS_BLOCK: sorted(map(str, Block))})
+    await buckets.configure(bucket.id, {PUBLIC_ACCESS_BLOCK: sorted(map(str, Block))})
     assert "publicRoutes" not in await bucket.do("GetBucketInfo", {"id": bucket.hex})
     refusal = await lone.refused("SetBucketPublic", {"bucketId": bucket.hex, "enabled": True})
     assert "public access block" in refusal.message
-    await buckets.set_documents(bucket.id, {PUBLIC_ACCESS_BLOCK: None})
+    await buckets.configure(bucket.id, {PUBLIC_ACCESS_BLOCK: None})
     shown = await switch(bucket, "SetBucketPublic", False)
     assert not {"publicRoutes", "publicAccess", "websiteConfig"} & set(shown)
 

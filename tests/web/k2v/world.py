@@ -86,7 +86,13 @@ class K2vWorld:
         await self.node.buckets.allow(self.bucket_id, self.key.id, Permission.ALL)
         node = self.node
         context = K2vContext(
-            node.catalog, node.k2v, world.clock, world.entropy, REGION, lambda: node.layout.ready
+            node.catalog,
+            node.k2v,
+            world.clock,
+            world.entropy,
+            REGION,
+            strict_region=True,
+            has_layout=lambda: node.layout.ready,
         )
         self.listener = await listen(K2vService(context), ["127.0.0.1:0"])
         self._stack.push_async_callback(stop_listener, self.listener)

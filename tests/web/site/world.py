@@ -29,7 +29,12 @@ class SiteWorld(S3World):
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         self.sites = SiteContext(
-            self.names, self.objects, self.clock, SystemEntropy(), root_domain=self._site_root
+            self.names,
+            self.objects,
+            self.clock,
+            SystemEntropy(),
+            root_domain=self._site_root,
+            has_layout=lambda: True,
         )
         self.site_listener = await listen(SiteService(self.sites), ["127.0.0.1:0"])
         self.site_port = self.site_listener.ports[0]

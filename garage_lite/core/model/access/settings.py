@@ -56,13 +56,6 @@ def blocks(bucket: Bucket, setting: Block) -> bool:
     return setting in (bucket.documents.get(PUBLIC_ACCESS_BLOCK) or ())
 
 
-def access_documents(bucket: Bucket) -> dict[str, Any]:
-    """Return the public access block and the object ownership as JSON, if they are set."""
-    names = {"publicAccessBlock": PUBLIC_ACCESS_BLOCK, "objectOwnership": OWNERSHIP}
-    found = {shown: bucket.documents.get(name) for shown, name in names.items()}
-    return {shown: value for shown, value in found.items() if value is not None}
-
-
 def has_object_acls(bucket: Bucket) -> bool:
     """Return whether the bucket's owner has switched ACLs on objects on."""
     return bucket.documents.get(OWNERSHIP) in (Ownership.PREFERRED, Ownership.WRITER)

@@ -73,20 +73,26 @@ def is_permanent(versioning: Lww[int]) -> bool:
 
 
 def default_retention(bucket: Bucket) -> DefaultRetention | None:
-    document = bucket.documents.get(DOCUMENT)
+    return retention_in(bucket.documents.get(DOCUMENT))
+
+
+def retention_in(document: dict[str, Any] | None) -> DefaultRetention | None:
     if not document:
         return None
     return DefaultRetention(LockMode(document["mode"]), document.get("days"), document.get("years"))
 
 
+def lock_document(default: DefaultRetention | None) -> dict[str, Any]:
+    if default is None:
+        return {}
+    period = {"days": default.days} if default.days else {"years": default.years}
+    return dict(sorted({"mode": default.mode.value, **period}.items()))
+
+
 def with_lock(bucket: Bucket, default: DefaultRetention | None, stamp: int) -> Bucket:
     """Return the bucket with the lock enabled and the given default retention."""
-    document: dict[str, Any] = {}
-    if default is not None:
-        period = {"days": default.days} if default.days else {"years": default.years}
-        document = dict(sorted({"mode": default.mode.value, **period}.items()))
     return replace(
         bucket,
         versioning=bucket.versioning.merge(PERMANENT_VERSIONING),
-        documents=bucket.documents.set(DOCUMENT, document, stamp),
+        documents=bucket.documents.set(DOCUMENT, lock_document(default), stamp),
     )

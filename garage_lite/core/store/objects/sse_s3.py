@@ -28,7 +28,6 @@ from garage_lite.core.store.objects.sse_c import (
     new_encryption,
 )
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.wire.features import Feature
 
 ALGORITHM: Final = "AES256"
 """The name of SSE-S3 in the S3 protocol."""
@@ -46,17 +45,9 @@ def encrypts_by_default(bucket: Bucket) -> bool:
     return bucket.documents.get(DOCUMENT) is not None
 
 
-def new_bucket_documents(
-    setting: Callable[[str], Any], require: Callable[[Feature], None]
-) -> dict[str, Any]:
-    """Return the documents that a new bucket starts with.
-
-    Raises NotAllowedHere if new buckets must be encrypted and a node does not support that.
-    """
-    if not setting(NEW_BUCKETS_SETTING):
-        return {}
-    require(Feature.ENCRYPTION)
-    return {DOCUMENT: default_document()}
+def new_bucket_documents(setting: Callable[[str], Any]) -> dict[str, Any]:
+    """Return the documents that a new bucket starts with."""
+    return {DOCUMENT: default_document()} if setting(NEW_BUCKETS_SETTING) else {}
 
 
 def is_encrypted_write(bucket: Bucket, customer_key: CustomerKey | None, sse_s3: bool) -> bool:

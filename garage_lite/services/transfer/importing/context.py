@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from garage_lite.core.ports import Files
-from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.access_keys import AccessKeys
+from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
@@ -20,7 +20,7 @@ class ImportContext(NamedTuple):
     storage: Storage
     objects: Objects
     uploads: Uploads
-    access: BucketAccess
+    access: BucketConfig
     keys: AccessKeys
     runner: WorkerRunner
     files: Files

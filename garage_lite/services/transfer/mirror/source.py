@@ -30,7 +30,7 @@ from garage_lite.services.transfer.engine.interfaces import (
     ObjectError,
     TemporaryError,
 )
-from garage_lite.web.s3.handlers.listing import etag_text
+from garage_lite.web.s3.documents.listing import etag_text
 from garage_lite.web.s3.protocol.headers import DEFAULT_CONTENT_TYPE
 
 

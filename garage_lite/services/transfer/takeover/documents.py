@@ -1,7 +1,7 @@
 """Converts a source's bucket settings to ours, and lists what has no equivalent. Pure.
 
-The S3 handlers' own parsers validate each document, so an import stores nothing that a client
-could not.
+Every setting in S3's table of documents is read, by that table's reader unless other servers need a
+more tolerant one. It is validated, so an import stores nothing that a client could not.
 """
 
 from __future__ import annotations
@@ -13,32 +13,16 @@ from typing import Any, Final
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model import tags
 from garage_lite.core.model.access.settings import AUTHENTICATED_READ, Block, Ownership
-from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.policy import PUBLIC_READ
-from garage_lite.core.model.website import check as check_website
+from garage_lite.core.store.bucket_settings import OBJECT_LOCK
 from garage_lite.services.transfer.takeover.notes import Kind, Notes
-from garage_lite.web.s3.handlers import cors, lifecycle, website
-from garage_lite.web.s3.handlers.encryption import parse_default
-from garage_lite.web.s3.handlers.object_lock import parse_default_retention
+from garage_lite.services.transfer.takeover.writer import LOCK_SWITCH, RETENTION, Item
+from garage_lite.web.s3.documents import cors, encryption, lifecycle, object_lock, website
+from garage_lite.web.s3.documents.table import DOCUMENTS, VERSIONING_STATES
 from garage_lite.web.s3.protocol.config_xml import text
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.xml import Element, MalformedXml, parse
-
-VERSIONING: Final = "versioning"
-OBJECT_LOCK: Final = "Object Lock"
-RETENTION: Final = "default retention"
-MAX_RETENTION: Final = "maximum retention"
-ENCRYPTION: Final = "default encryption"
-CORS: Final = "CORS rules"
-TAGS: Final = "bucket tags"
-BLOCK: Final = "public access block"
-OWNERSHIP: Final = "object ownership"
-POLICY: Final = "bucket policy"
-ACL: Final = "bucket ACL"
-WEBSITE: Final = "website"
-LIFECYCLE: Final = "lifecycle rules"
-QUOTAS: Final = "quotas"
 
 _PUBLIC_GROUPS: Final = {"AllUsers": PUBLIC_READ, "AuthenticatedUsers": AUTHENTICATED_READ}
 _MINIO_ACTIONS: Final = ("ExpiredObjectAllVersions", "DelMarkerExpiration", "AllVersionsExpiration")
@@ -55,32 +39,46 @@ class SourceSettings:
     """Whether the server is Garage or Garage Lite, whose websites are public without a policy."""
 
 
-def convert(source: SourceSettings, notes: Notes) -> dict[str, Any]:
-    """Return each setting in its stored form, or None if the source does not have it.
+def convert(source: SourceSettings, notes: Notes) -> dict[Item, Any]:
+    """Return the value of each setting, or None if the source does not have it.
 
     A setting that is unknown or unusable is missing from the result. The policy stays as bytes.
     """
-    values: dict[str, Any] = {}
-    for subresource, (name, root, read) in _SETTINGS.items():
-        body = source.bodies.get(subresource)
+    values: dict[Item, Any] = {}
+    for subresource in SUBRESOURCES:
         if subresource in source.refused:
             continue
         try:
-            values[name] = read(parse(body, root), notes) if body and body.strip() else None
+            value = _read(subresource, source.bodies.get(subresource, b""), notes)
+            if subresource in _DOCUMENTS:
+                values[_DOCUMENTS[subresource].setting] = value
         except MalformedXml:
-            notes.skip(name, "The source's answer is not the expected XML")
+            notes.skip(_title(subresource), "The source's answer is not the expected XML")
         except (S3Error, GarageLiteError) as error:
-            notes.skip(name, error.message)
-    if "policy" not in source.refused:
-        values[POLICY] = source.bodies.get("policy") or None
+            notes.skip(_title(subresource), error.message)
     if OBJECT_LOCK in values:
-        lock = values[OBJECT_LOCK]
-        values[OBJECT_LOCK], values[RETENTION] = None if lock is None else True, lock or None
+        lock = values.pop(OBJECT_LOCK)
+        values[LOCK_SWITCH], values[RETENTION] = None if lock is None else True, lock or None
     for reason in dict.fromkeys(source.refused.values()):
-        refused = [each for each, why in source.refused.items() if why == reason]
-        names = [_SETTINGS[each][0] if each in _SETTINGS else POLICY for each in refused]
+        names = [_title(each) for each, why in source.refused.items() if why == reason]
         notes.add(Kind.SKIPPED, f"Could not be read: {', '.join(names)}. {reason}")
     return values
+
+
+def _title(subresource: str) -> str:
+    document = _DOCUMENTS.get(subresource)
+    return document.setting.title if document else _UNSUPPORTED[subresource][0]
+
+
+def _read(subresource: str, body: bytes, notes: Notes) -> Any:
+    document, reader = _DOCUMENTS.get(subresource), _READERS.get(subresource)
+    if document and not document.roots:
+        return body or None
+    if not body.strip():
+        return None
+    root = parse(body, document.roots[0] if document else _UNSUPPORTED[subresource][1])
+    value = reader(root, notes) if reader else document and document.xml and document.xml.read(root)
+    return document.setting.checked(value) if document else None
 
 
 def _versioning(root: Element, notes: Notes) -> int | None:
@@ -88,24 +86,19 @@ def _versioning(root: Element, notes: Notes) -> int | None:
         notes.skip("exclusions from versioning", "Versioning applies to the whole bucket here")
     if text(root, "MfaDelete") == "Enabled":
         notes.skip("MFA delete", "It is not supported")
-    states = {"Enabled": int(Versioning.ENABLED), "Suspended": int(Versioning.SUSPENDED)}
-    return states.get(text(root, "Status") or "")
+    return VERSIONING_STATES.get(text(root, "Status") or "")
 
 
 def _object_lock(root: Element, notes: Notes) -> dict[str, Any] | None:
     if text(root, "ObjectLockEnabled") != "Enabled":
         return None
     rule = root.child("Rule")
-    if rule is None or not rule.children:
-        return {}
-    default = parse_default_retention(rule)
-    period = {"days": default.days} if default.days else {"years": default.years}
-    return {"mode": default.mode.value, **period}
+    return object_lock.read_rule(rule) if rule is not None and rule.children else {}
 
 
 def _encryption(root: Element, notes: Notes) -> dict[str, Any] | None:
     try:
-        return parse_default(root) if root.children else None
+        return encryption.read(root) if root.children else None
     except S3Error as error:
         if error.code != "NotImplemented":
             raise
@@ -149,11 +142,7 @@ def _acl(root: Element, notes: Notes) -> str | None:
 def _website(root: Element, notes: Notes) -> Any:
     # Garage writes an empty RoutingRules, and answers with an empty document if there is no site.
     root.children = [child for child in root.children if child.children]
-    if not root.children:
-        return None
-    document = website.from_xml(root)
-    check_website(document)
-    return document
+    return website.read(root) if root.children else None
 
 
 def _lifecycle(root: Element, notes: Notes) -> Any:
@@ -194,20 +183,25 @@ def _logging(root: Element, notes: Notes) -> None:
         notes.skip("access logging", "It is not supported")
 
 
-_SETTINGS: Final[Mapping[str, tuple[str, str, Callable[[Element, Notes], Any]]]] = {
-    "versioning": (VERSIONING, "VersioningConfiguration", _versioning),
-    "object-lock": (OBJECT_LOCK, "ObjectLockConfiguration", _object_lock),
-    "encryption": (ENCRYPTION, "ServerSideEncryptionConfiguration", _encryption),
-    "cors": (CORS, "CORSConfiguration", _cors),
-    "tagging": (TAGS, "Tagging", _tags),
-    "publicAccessBlock": (BLOCK, "PublicAccessBlockConfiguration", _block),
-    "ownershipControls": (OWNERSHIP, "OwnershipControls", _ownership),
-    "acl": (ACL, "AccessControlPolicy", _acl),
-    "website": (WEBSITE, "WebsiteConfiguration", _website),
-    "lifecycle": (LIFECYCLE, "LifecycleConfiguration", _lifecycle),
-    "replication": ("replication", "ReplicationConfiguration", _replication),
-    "notification": ("notifications", "NotificationConfiguration", _notification),
-    "logging": ("access logging", "BucketLoggingStatus", _logging),
+_READERS: Final[Mapping[str, Callable[[Element, Notes], Any]]] = {
+    "versioning": _versioning,
+    "object-lock": _object_lock,
+    "encryption": _encryption,
+    "cors": _cors,
+    "tagging": _tags,
+    "publicAccessBlock": _block,
+    "ownershipControls": _ownership,
+    "acl": _acl,
+    "website": _website,
+    "lifecycle": _lifecycle,
+    "replication": _replication,
+    "notification": _notification,
+    "logging": _logging,
 }
-"""For each subresource that is XML: its name in the report, its root element and its reader."""
-SUBRESOURCES: Final = (*_SETTINGS, "policy")
+_UNSUPPORTED: Final = {
+    "replication": ("replication", "ReplicationConfiguration"),
+    "logging": ("access logging", "BucketLoggingStatus"),
+}
+"""The title and the root element of what is read only to be reported."""
+_DOCUMENTS: Final = {document.subresource: document for document in DOCUMENTS}
+SUBRESOURCES: Final = tuple(dict.fromkeys([*_READERS, *_DOCUMENTS]))

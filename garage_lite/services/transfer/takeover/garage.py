@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from garage_lite.core.errors import AliasTaken, InvalidArgument, InvalidName, KeyAlreadyExists
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.access import BucketAccess
 from garage_lite.core.store.access_keys import AccessKeys
+from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.takeover.garage_api import BucketNames, GarageAdmin, KeyInfo
@@ -18,11 +18,11 @@ class GarageTakeover:
     """Call `load` first. The methods raise Unavailable, which includes RemoteError."""
 
     def __init__(
-        self, admin: GarageAdmin, access: BucketAccess, keys: AccessKeys, source_key_id: str
+        self, admin: GarageAdmin, config: BucketConfig, keys: AccessKeys, source_key_id: str
     ) -> None:
         self.admin = admin
-        self._catalog = access.catalog
-        self._buckets = access.buckets
+        self._catalog = config.catalog
+        self._buckets = config.buckets
         self._keys = keys
         self._source_key_id = source_key_id
         self._listed: list[BucketNames] = []

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, MalformedPolicy
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model import website
 from garage_lite.core.model.access.actions import GET_OBJECT
 from garage_lite.core.model.access.settings import (
     Block,
@@ -22,28 +23,41 @@ from garage_lite.core.model.access.settings import (
     public_access,
 )
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.vault import MAX_RETENTION
 from garage_lite.core.model.website import WebsiteDocument
-from garage_lite.core.model.website import check as check_website
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store import bucket_settings as settings
+from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.s3 import S3Client
-from garage_lite.services.transfer.takeover import documents as names
 from garage_lite.services.transfer.takeover.documents import SUBRESOURCES, SourceSettings, convert
 from garage_lite.services.transfer.takeover.garage import GarageTakeover
 from garage_lite.services.transfer.takeover.garage_api import BucketInfo
 from garage_lite.services.transfer.takeover.notes import Kind, Note, Notes
 from garage_lite.services.transfer.takeover.policy import named_keys, usable_policy
 from garage_lite.services.transfer.takeover.writer import (
+    LOCK_SWITCH,
     PERMISSIONS,
+    RETENTION,
+    Item,
     SettingsWriter,
     digest,
+    permissions_of,
     record_of,
 )
 from garage_lite.web.http.middleware import SERVER
 
-_HARMLESS: Final = (names.VERSIONING, names.ENCRYPTION, names.CORS, names.TAGS)
+_HARMLESS: Final = (settings.VERSIONING, settings.ENCRYPTION, settings.CORS, settings.TAGS)
 """The settings that can neither expose, delete nor lock the objects that a bucket already has."""
+_IN_OWN_STEP: Final = (
+    *(settings.ENCRYPTION, settings.OBJECT_LOCK, settings.MAX_RETENTION, settings.LIFECYCLE),
+    *(
+        settings.PUBLIC_ACCESS_BLOCK,
+        settings.POLICY,
+        settings.ACL,
+        settings.WEBSITE,
+        settings.QUOTAS,
+    ),
+)
+"""The settings whose place in the order matters. All others are taken first after the copy."""
 _OWN_OBJECTS: Final = "The bucket already had objects of its own, to which it would also apply"
 _UNRESTRICTED: Final = (
     "Without the source's policy and public access block, it could allow more than the source does"
@@ -80,29 +94,29 @@ class BucketTakeover:
 
     def __init__(
         self,
-        access: BucketAccess,
+        config: BucketConfig,
         client: S3Client,
         garage: GarageTakeover | None,
         name: str,
         bucket_id: BucketId,
     ) -> None:
-        self._access = access
+        self._config = config
         self._client = client
         self._garage = garage
         self._name = name
         self._notes = Notes()
-        self._writer = SettingsWriter(access, bucket_id, client.endpoint.url, self._notes)
+        self._writer = SettingsWriter(config, bucket_id, client.endpoint.url, self._notes)
         self._source = SourceSettings()
-        self._wanted: dict[str, Any] = {}
+        self._wanted: dict[Item, Any] = {}
         self._is_imported = False
         """Whether the bucket was empty when an import from this source first used it."""
-        self._withdrawn: list[str] = []
+        self._withdrawn: list[Item] = []
         self._has_unusable_policy = False
         """If so, what earlier imports granted may now allow more than the source does."""
 
     def notes(self) -> list[Note]:
         """Return the report. Call this last."""
-        for name in self._withdrawn:
+        for name in (item.title for item in self._withdrawn):
             if self._writer.recorded.get(name) == digest(None):
                 self._notes.add(Kind.WARNING, f"Removed what an earlier import set: {name}.")
         return self._notes.summary()
@@ -116,15 +130,15 @@ class BucketTakeover:
         )
         await self._read()
         await self._save()
-        await self._take(names.ENCRYPTION)
-        if versions and self._wanted.get(names.VERSIONING):
-            self._wanted[names.VERSIONING] = int(Versioning.ENABLED)
-        await self._take(names.VERSIONING)
-        await self._take(names.OBJECT_LOCK)
-        obstacles = [] if self._garage is None else [names.QUOTAS]
-        if not self._writer.has(names.LIFECYCLE, self._wanted.get(names.LIFECYCLE)):
-            obstacles.append(names.LIFECYCLE)
-        self._withdrawn = [name for name in obstacles if await self._writer.withdraw(name)]
+        await self._take(settings.ENCRYPTION)
+        if versions and self._wanted.get(settings.VERSIONING):
+            self._wanted[settings.VERSIONING] = int(Versioning.ENABLED)
+        await self._take(settings.VERSIONING)
+        await self._take(LOCK_SWITCH)
+        obstacles = [] if self._garage is None else [settings.QUOTAS]
+        if not self._writer.has(settings.LIFECYCLE, self._wanted.get(settings.LIFECYCLE)):
+            obstacles.append(settings.LIFECYCLE)
+        self._withdrawn = [item for item in obstacles if await self._writer.withdraw(item)]
         await self._save()
 
     async def after_copy(self, *, complete: bool) -> None:
@@ -139,34 +153,37 @@ class BucketTakeover:
 
     async def _take_remaining(self, complete: bool) -> None:
         permissions = await self._take_from_garage()
-        for name in (names.VERSIONING, names.CORS, names.TAGS, names.OWNERSHIP):
-            await self._take(name)
+        for setting in settings.SETTINGS:
+            if setting not in _IN_OWN_STEP:
+                await self._take(setting)
         restricted = await self._take_restrictions()
-        await self._grant(names.ACL, None if restricted else _UNRESTRICTED)
-        await self._grant(names.WEBSITE, self._website_refusal() if restricted else _UNRESTRICTED)
-        for name in permissions:
-            await self._grant(name, None if restricted else _UNRESTRICTED)
+        await self._grant(settings.ACL, None if restricted else _UNRESTRICTED)
+        await self._grant(
+            settings.WEBSITE, self._website_refusal() if restricted else _UNRESTRICTED
+        )
+        for item in permissions:
+            await self._grant(item, None if restricted else _UNRESTRICTED)
         await self._save()
-        await self._take(names.QUOTAS)
+        await self._take(settings.QUOTAS)
         waits = None if complete else _INCOMPLETE
         # The default retention must stay within the maximum at each step.
-        limit = self._writer.bucket.documents.get(MAX_RETENTION)
-        rises = limit is not None and (self._wanted.get(names.MAX_RETENTION) or limit) >= limit
+        limit = settings.MAX_RETENTION.value(self._writer.bucket)
+        rises = limit is not None and (self._wanted.get(settings.MAX_RETENTION) or limit) >= limit
         if rises:
-            await self._take(names.MAX_RETENTION)
-        if self._writer.has(names.OBJECT_LOCK, True):
-            await self._take(names.RETENTION, waits)
+            await self._take(settings.MAX_RETENTION)
+        if self._writer.has(LOCK_SWITCH, True):
+            await self._take(RETENTION, waits)
         if not rises:
-            await self._take(names.MAX_RETENTION)
-        versioning = self._wanted.get(names.VERSIONING)
-        if names.VERSIONING not in self._wanted or (
-            versioning and not self._writer.has(names.VERSIONING, versioning)
+            await self._take(settings.MAX_RETENTION)
+        versioning = self._wanted.get(settings.VERSIONING)
+        if settings.VERSIONING not in self._wanted or (
+            versioning and not self._writer.has(settings.VERSIONING, versioning)
         ):
             waits = "Without the source's versioning, they could delete what the source keeps"
-        await self._take(names.LIFECYCLE, waits)
+        await self._take(settings.LIFECYCLE, waits)
 
     async def _is_empty(self, bucket: Bucket) -> bool:
-        counters = await self._access.buckets.counters(bucket.id)
+        counters = await self._config.buckets.counters(bucket.id)
         return not counters.objects and not counters.total_bytes
 
     async def _read(self) -> None:
@@ -177,58 +194,60 @@ class BucketTakeover:
         if self._is_imported:
             await self._writer.save_record()
 
-    async def _take(self, name: str, refusal: str | None = None) -> bool:
+    async def _take(self, item: Item, refusal: str | None = None) -> bool:
         """Take a setting over, or report why not. Return whether the source's value is in force."""
-        if name not in self._wanted:
+        if item not in self._wanted:
             return False
-        wanted = self._wanted[name]
-        if not self._is_imported and name not in _HARMLESS:
+        wanted = self._wanted[item]
+        if not self._is_imported and item not in _HARMLESS:
             refusal = _OWN_OBJECTS
-        if refusal and wanted is not None and not self._writer.has(name, wanted):
-            self._notes.skip(name, refusal)
+        if refusal and wanted is not None and not self._writer.has(item, wanted):
+            self._notes.skip(item.title, refusal)
             return False
-        return await self._writer.take(name, wanted) or wanted is None
+        return await self._writer.take(item, wanted) or wanted is None
 
-    async def _grant(self, name: str, refusal: str | None) -> None:
+    async def _grant(self, item: Item, refusal: str | None) -> None:
         """Take over a setting that grants access."""
-        if refusal and self._has_unusable_policy and await self._writer.withdraw(name):
-            self._withdrawn.append(name)
-        await self._take(name, refusal)
+        if refusal and self._has_unusable_policy and await self._writer.withdraw(item):
+            self._withdrawn.append(item)
+        await self._take(item, refusal)
 
     async def _take_restrictions(self) -> bool:
         """Take the public access block and the policy. Return whether all that they forbid at the
         source is forbidden here."""
-        is_known = names.BLOCK in self._wanted and names.POLICY in self._wanted
+        is_known = settings.PUBLIC_ACCESS_BLOCK in self._wanted and settings.POLICY in self._wanted
         if not is_known and self._garage is not None and not self._garage.admin.has_policies:
             return True
-        if not await self._take(names.BLOCK):
-            if self._wanted.get(names.POLICY):
-                self._notes.skip(names.POLICY, "The source's public access block is not in force")
+        if not await self._take(settings.PUBLIC_ACCESS_BLOCK):
+            if self._wanted.get(settings.POLICY):
+                self._notes.skip(
+                    settings.POLICY.title, "The source's public access block is not in force"
+                )
             return False
-        body = self._wanted.get(names.POLICY)
+        body = self._wanted.get(settings.POLICY)
         if body is None:
-            return await self._take(names.POLICY)
-        catalog, bucket = self._access.catalog, self._writer.bucket
+            return await self._take(settings.POLICY)
+        catalog, bucket = self._config.catalog, self._writer.bucket
         aliases = [name for name, _ in bucket.aliases.items()]
         aliases += [name.partition(":")[2] for name, _ in bucket.local_aliases.items()]
         await catalog.fetch_latest()
         try:
             policy = usable_policy(body, aliases, self._is_source_key)
         except MalformedPolicy as error:
-            self._notes.skip(names.POLICY, error.message)
+            self._notes.skip(settings.POLICY.title, error.message)
             self._has_unusable_policy = True
             earlier = policy_of(bucket)
             if earlier is not None and not any(each.deny for each in earlier.statements):
-                await self._writer.take(names.POLICY, None)
+                await self._writer.take(settings.POLICY, None)
             return False
         for number, reason in policy.left_out:
             self._notes.skip(f"statement {number} of the policy, which allows access", reason)
-        self._wanted[names.POLICY] = policy.text
-        return await self._take(names.POLICY) or not policy.denies
+        self._wanted[settings.POLICY] = policy.text
+        return await self._take(settings.POLICY) or not policy.denies
 
     def _is_source_key(self, key_id: str) -> bool:
         conflicts = self._garage is not None and self._garage.is_refused(key_id)
-        return self._access.catalog.key(key_id) is not None and not conflicts
+        return self._config.catalog.key(key_id) is not None and not conflicts
 
     def _website_refusal(self) -> str | None:
         """A website here serves every object. At most sources it serves only the public ones."""
@@ -241,30 +260,32 @@ class BucketTakeover:
             for each in policy.statements
         ):
             return None
-        has_acls = self._wanted.get(names.OWNERSHIP) in (Ownership.WRITER, Ownership.PREFERRED)
+        has_acls = self._wanted.get(settings.OWNERSHIP) in (Ownership.WRITER, Ownership.PREFERRED)
         if self._source.is_garage and not has_acls:
             return None
         return "A website here serves every object, and the source's may serve only some"
 
-    async def _take_from_garage(self) -> list[str]:
-        """Add keys and aliases, and return the names of the permissions to take over."""
+    async def _take_from_garage(self) -> list[Item]:
+        """Add keys and aliases, and return the permissions to take over."""
         garage = self._garage
         source = None if garage is None else garage.bucket_named(self._name)
         if garage is None or source is None:
             return []
         info = await garage.admin.bucket(source.id)
         self._source.is_garage = True
-        self._wanted[names.QUOTAS] = info.quotas
-        self._wanted[names.MAX_RETENTION] = info.max_retention_days
-        if names.WEBSITE not in self._wanted:
+        self._wanted[settings.QUOTAS] = info.quotas
+        self._wanted[settings.MAX_RETENTION] = info.max_retention_days
+        if settings.WEBSITE not in self._wanted:
             self._want_website(info)
         permissions: dict[str, int | None] = dict.fromkeys(
-            name for name in self._writer.recorded if name.startswith(PERMISSIONS)
+            name.removeprefix(PERMISSIONS)
+            for name in self._writer.recorded
+            if name.startswith(PERMISSIONS)
         )
         for key_id, bits in info.permissions.items():
             if await garage.take_key(key_id):
-                permissions[PERMISSIONS + key_id] = bits or None
-        for key_id in named_keys(self._wanted.get(names.POLICY)):
+                permissions[key_id] = bits or None
+        for key_id in named_keys(self._wanted.get(settings.POLICY)):
             await garage.take_key(key_id)
         if self._is_imported:
             await garage.take_aliases(source, self._writer.bucket.id, self._notes)
@@ -272,8 +293,9 @@ class BucketTakeover:
             self._notes.skip("other names of the bucket", _OWN_OBJECTS)
         if self._name not in source.global_aliases:
             self._notes.add(Kind.WARNING, f"{self._name} is a local name there, and global here.")
-        self._wanted |= permissions
-        return list(permissions)
+        wanted: dict[Item, Any] = {permissions_of(key): bits for key, bits in permissions.items()}
+        self._wanted |= wanted
+        return list(wanted)
 
     def _want_website(self, info: BucketInfo) -> None:
         document = None
@@ -281,11 +303,11 @@ class BucketTakeover:
             index, error_document = info.website
             document = WebsiteDocument(index_document=index, error_document=error_document)
             try:
-                check_website(document)
+                website.check(document)
             except GarageLiteError as error:
-                self._notes.skip(names.WEBSITE, error.message)
+                self._notes.skip(settings.WEBSITE.title, error.message)
                 return
-        self._wanted[names.WEBSITE] = document
+        self._wanted[settings.WEBSITE] = document
 
 
 def _public_note(bucket: Bucket) -> str | None:

@@ -13,97 +13,81 @@ written, with the same result.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from enum import Enum
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import GarageLiteError, NoSuchBucket, NotAllowedHere, Unavailable
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.access import settings as access_settings
-from garage_lite.core.model.access.settings import Block, Ownership
-from garage_lite.core.model.buckets import Bucket, Permission, Versioning
-from garage_lite.core.model.object_lock import configuration as lock
-from garage_lite.core.model.vault import MAX_RETENTION
-from garage_lite.core.store.access import BucketAccess
-from garage_lite.core.store.buckets import Setting
-from garage_lite.core.store.objects import sse_s3
-from garage_lite.core.wire.features import Feature
-from garage_lite.services.transfer.takeover import documents as names
+from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.object_lock.configuration import is_lock_enabled
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import (
+    ENCRYPTION,
+    IMPORT_RECORD,
+    OBJECT_LOCK,
+    VERSIONING,
+    BucketSetting,
+)
 from garage_lite.services.transfer.takeover.notes import Kind, Notes
 
-RECORD: Final = "import"
 PERMISSIONS: Final = "permissions of "
 """Followed by an access key id, this names a setting."""
 
-_FIELDS: Final[Mapping[str, Setting]] = {
-    names.CORS: "cors",
-    names.TAGS: "tags",
-    names.ACL: "acl",
-    names.WEBSITE: "website",
-    names.LIFECYCLE: "lifecycle",
-    names.QUOTAS: "quotas",
-}
-_DOCUMENTS: Final = {
-    names.ENCRYPTION: sse_s3.DOCUMENT,
-    names.MAX_RETENTION: MAX_RETENTION,
-    names.BLOCK: access_settings.PUBLIC_ACCESS_BLOCK,
-    names.OWNERSHIP: access_settings.OWNERSHIP,
-}
-_NEVER_REMOVED: Final = (names.VERSIONING, names.OBJECT_LOCK, names.ENCRYPTION)
-_UNSET: Final[Lww[Any]] = Lww(0, None)
+
+class Part(NamedTuple):
+    """What an import takes over like a `BucketSetting`, although it is not a whole one."""
+
+    title: str
+    register: Callable[[Bucket], Lww[Any]]
+    store: Callable[[BucketConfig, Bucket, Any], Awaitable[None]]
 
 
-class Local(NamedTuple):
-    value: Any
-    was_set: bool
-    """Also true for a setting that has been removed."""
+Item = BucketSetting | Part
+
+# Object Lock is enabled before the copy, and its default retention is set after it.
+LOCK_SWITCH: Final = Part(
+    OBJECT_LOCK.title,
+    lambda bucket: Lww(0, is_lock_enabled(bucket) or None),
+    lambda config, bucket, _: config.set(bucket, OBJECT_LOCK, {}),
+)
+RETENTION: Final = Part(
+    "default retention",
+    lambda bucket: Lww(0, OBJECT_LOCK.value(bucket) or None),
+    lambda config, bucket, default: config.set(bucket, OBJECT_LOCK, default or {}),
+)
+_NEVER_REMOVED: Final = (VERSIONING, LOCK_SWITCH, ENCRYPTION)
 
 
-class Verdict(Enum):
-    SAME = "same"
-    STORE = "store"
-    KEEP = "keep"
+def permissions_of(key_id: str) -> Part:
+    async def store(config: BucketConfig, bucket: Bucket, bits: int | None) -> None:
+        had, wanted = bucket.permissions_of(key_id), Permission(bits or 0)
+        if had & ~wanted:
+            await config.buckets.deny(bucket.id, key_id, had & ~wanted)
+        if wanted & ~had:
+            await config.buckets.allow(bucket.id, key_id, wanted)
+
+    title = PERMISSIONS + key_id
+    return Part(title, lambda bucket: bucket.keys.entries.get(key_id, Lww(0, None)), store)
 
 
-def decide(local: Local, recorded: str | None, wanted: Any) -> Verdict:
-    """`recorded` is the digest of the value that an import stored last, if any."""
-    if digest(local.value) == digest(wanted):
-        return Verdict.SAME
+def is_changed_here(local: Lww[Any], recorded: str | None) -> bool:
+    """Return whether the owner has set or removed a value. `recorded` is the digest of the value
+    that an import stored last, if any."""
     if recorded is not None:
-        return Verdict.STORE if recorded == digest(local.value) else Verdict.KEEP
-    return Verdict.KEEP if local.was_set or local.value is not None else Verdict.STORE
+        return recorded != digest(local.value)
+    return local.timestamp_us > 0 or local.value is not None
 
 
 def digest(value: Any) -> str:
     return blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=8).hexdigest()
 
 
-def local_setting(bucket: Bucket, name: str) -> Local:
-    register: Lww[Any]
-    if name in _FIELDS:
-        register = getattr(bucket, _FIELDS[name])
-    elif name in _DOCUMENTS:
-        register = bucket.documents.entries.get(_DOCUMENTS[name], _UNSET)
-    elif name == names.POLICY:
-        document = bucket.policy.value
-        register = Lww(bucket.policy.timestamp_us, document and document["text"])
-    elif name == names.VERSIONING:
-        return Local(int(bucket.versioning.value) or None, False)
-    elif name == names.OBJECT_LOCK:
-        return Local(lock.is_lock_enabled(bucket) or None, False)
-    elif name == names.RETENTION:
-        return Local(bucket.documents.get(lock.DOCUMENT) or None, False)
-    else:
-        register = bucket.keys.entries.get(name.removeprefix(PERMISSIONS), _UNSET)
-    return Local(register.value, register.timestamp_us > 0)
-
-
 def record_of(bucket: Bucket, source: str) -> dict[str, str] | None:
     """Return the digests of an earlier import from this source, or None if there was none."""
-    record = bucket.documents.get(RECORD)
+    record = bucket.documents.get(IMPORT_RECORD)
     return dict(record["settings"]) if record and record["source"] == source else None
 
 
@@ -111,10 +95,9 @@ class SettingsWriter:
     """Writes the settings of one bucket. Its methods raise Unavailable and NoSuchBucket."""
 
     def __init__(
-        self, access: BucketAccess, bucket_id: BucketId, source: str, notes: Notes
+        self, config: BucketConfig, bucket_id: BucketId, source: str, notes: Notes
     ) -> None:
-        self._access = access
-        self._buckets = access.buckets
+        self._config = config
         self._id = bucket_id
         self._source = source
         self._notes = notes
@@ -122,23 +105,22 @@ class SettingsWriter:
 
     @property
     def bucket(self) -> Bucket:
-        return self._access.catalog.bucket_by_id(self._id)
+        return self._config.catalog.bucket_by_id(self._id)
 
-    def has(self, name: str, wanted: Any) -> bool:
-        return digest(local_setting(self.bucket, name).value) == digest(wanted)
+    def has(self, item: Item, wanted: Any) -> bool:
+        return digest(item.register(self.bucket).value) == digest(wanted)
 
-    async def take(self, name: str, wanted: Any) -> bool:
+    async def take(self, item: Item, wanted: Any) -> bool:
         """Make a setting equal to the source's, and return whether it is. None removes it."""
-        if wanted is None and (name not in self.recorded or name in _NEVER_REMOVED):
-            return self.has(name, None)
-        bucket = self.bucket
-        verdict = decide(local_setting(bucket, name), self.recorded.get(name), wanted)
-        if verdict is Verdict.KEEP:
-            self._notes.add(Kind.CONFLICT, f"Kept as set here, unlike at the source: {name}.")
-            return False
-        if verdict is Verdict.STORE:
+        name, bucket = item.title, self.bucket
+        if wanted is None and (name not in self.recorded or item in _NEVER_REMOVED):
+            return self.has(item, None)
+        if not self.has(item, wanted):
+            if is_changed_here(item.register(bucket), self.recorded.get(name)):
+                self._notes.add(Kind.CONFLICT, f"Kept as set here, unlike at the source: {name}.")
+                return False
             try:
-                await self._store(bucket, name, wanted)
+                await self._store(bucket, item, wanted)
             except (Unavailable, NoSuchBucket):
                 raise
             except GarageLiteError as error:
@@ -153,54 +135,25 @@ class SettingsWriter:
             self._notes.take(name)
         return True
 
-    async def withdraw(self, name: str) -> bool:
+    async def withdraw(self, item: Item) -> bool:
         """Remove a setting if an import has stored it. Return whether it did."""
         bucket = self.bucket
-        value = local_setting(bucket, name).value
-        if value is None or self.recorded.get(name) != digest(value):
+        value = item.register(bucket).value
+        if value is None or self.recorded.get(item.title) != digest(value):
             return False
-        await self._store(bucket, name, None)
-        self.recorded[name] = digest(None)
+        await self._store(bucket, item, None)
+        self.recorded[item.title] = digest(None)
         await self.save_record()
         return True
 
     async def save_record(self) -> None:
         if record_of(self.bucket, self._source) != self.recorded:
             with suppress(NotAllowedHere):
-                self._access.require_feature(Feature.ACCESS_CONTROL)
                 record = {"source": self._source, "settings": self.recorded}
-                await self._buckets.set_documents(self._id, {RECORD: record})
+                await self._config.buckets.configure(self._id, {IMPORT_RECORD: record})
 
-    async def _store(self, bucket: Bucket, name: str, value: Any) -> None:
-        if name in _FIELDS:
-            await self._buckets.configure(bucket.id, {_FIELDS[name]: value}, based_on=bucket)
-        elif name == names.POLICY:
-            document = value and await self._access.check_policy(bucket, value.encode())
-            await self._buckets.configure(bucket.id, {"policy": document}, based_on=bucket)
-        elif name == names.BLOCK:
-            await self._access.set_public_access_block(bucket, value and list(map(Block, value)))
-        elif name == names.OWNERSHIP:
-            await self._access.set_ownership(bucket, value and Ownership(value))
-        elif name == names.ENCRYPTION:
-            self._access.require_feature(Feature.ENCRYPTION)
-            await self._buckets.set_documents(bucket.id, {sse_s3.DOCUMENT: value})
-        elif name == names.VERSIONING:
-            await self._buckets.set_versioning(bucket.id, Versioning(value))
-        elif name == names.OBJECT_LOCK:
-            await self._buckets.set_object_lock(bucket.id, None)
-        elif name == names.MAX_RETENTION:
-            await self._buckets.set_max_retention(bucket.id, value)
-        elif name == names.RETENTION:
-            default = value and lock.DefaultRetention(
-                lock.LockMode(value["mode"]), value.get("days"), value.get("years")
-            )
-            await self._buckets.set_object_lock(bucket.id, default)
+    async def _store(self, bucket: Bucket, item: Item, value: Any) -> None:
+        if isinstance(item, Part):
+            await item.store(self._config, bucket, value)
         else:
-            await self._set_permissions(bucket, name.removeprefix(PERMISSIONS), value or 0)
-
-    async def _set_permissions(self, bucket: Bucket, key_id: str, bits: int) -> None:
-        had, wanted = bucket.permissions_of(key_id), Permission(bits)
-        if had & ~wanted:
-            await self._buckets.deny(bucket.id, key_id, had & ~wanted)
-        if wanted & ~had:
-            await self._buckets.allow(bucket.id, key_id, wanted)
+            await self._config.set(bucket, item, value, based_on=bucket)

@@ -5,31 +5,27 @@ from __future__ import annotations
 from typing import Any
 
 from garage_lite.core.model.access.settings import Block, Ownership, has_object_acls
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_settings import OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from garage_lite.core.store.share_links import ShareLinks
-from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
+from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 
-def _access(context: AdminContext) -> BucketAccess:
-    return BucketAccess(context.buckets, context.catalog, context.features.require_storable)
-
-
 @reads("GetBucketPolicy", "bucketId")
 async def get_policy(context: AdminContext, fields: AdminFields) -> Any:
-    document = existing_bucket(context, fields.text("bucketId")).policy.value
+    bucket = existing_bucket(context, fields.text("bucketId"))
     fields.end()
-    return {"policy": document and document["text"]}
+    return {"policy": POLICY.value(bucket)}
 
 
 @changes("SetBucketPolicy", password=False)
 async def set_policy(context: AdminContext, fields: AdminFields) -> Any:
     bucket, text = existing_bucket(context, fields.text("bucketId")), fields.text("policy")
     fields.end()
-    await _access(context).set_policy(bucket, text.encode())
+    await config_of(context).set(bucket, POLICY, text)
     return await bucket_json(context, bucket.id)
 
 
@@ -37,7 +33,7 @@ async def set_policy(context: AdminContext, fields: AdminFields) -> Any:
 async def delete_policy(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     fields.end()
-    await _access(context).set_policy(bucket, None)
+    await config_of(context).set(bucket, POLICY, None)
     return await bucket_json(context, bucket.id)
 
 
@@ -45,8 +41,8 @@ async def delete_policy(context: AdminContext, fields: AdminFields) -> Any:
 async def set_public_access_block(context: AdminContext, fields: AdminFields) -> Any:
     """Turn all four settings of the block on, or remove the block."""
     bucket = existing_bucket(context, fields.text("bucketId"))
-    settings = list(Block) if read_enabled(fields) else None
-    await _access(context).set_public_access_block(bucket, settings)
+    settings = sorted(map(str, Block)) if read_enabled(fields) else None
+    await config_of(context).set(bucket, PUBLIC_ACCESS_BLOCK, settings)
     return await bucket_json(context, bucket.id)
 
 
@@ -54,9 +50,9 @@ async def set_public_access_block(context: AdminContext, fields: AdminFields) ->
 async def set_public(context: AdminContext, fields: AdminFields) -> Any:
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled:
-        await _access(context).make_public(bucket)
+        await config_of(context).make_public(bucket)
     else:
-        await _access(context).make_private(bucket)
+        await config_of(context).make_private(bucket)
         settings = context.settings
         links = ShareLinks(settings, context.catalog, context.facts.node)
         await links.revoke_all(bucket.id, context.clock.now_ms())
@@ -67,7 +63,7 @@ async def set_public(context: AdminContext, fields: AdminFields) -> Any:
 async def set_object_acls(context: AdminContext, fields: AdminFields) -> Any:
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled != has_object_acls(bucket):
-        await _access(context).set_ownership(bucket, Ownership.WRITER if enabled else None)
+        await config_of(context).set(bucket, OWNERSHIP, Ownership.WRITER.value if enabled else None)
     return await bucket_json(context, bucket.id)
 
 

@@ -1,26 +1,22 @@
-"""Converts a bucket's CORS, lifecycle and website configuration to and from Admin API JSON.
+"""Reads the settings in an UpdateBucket request, and shows those of a bucket.
 
 As in Garage, the members of `corsRules` and `lifecycleRules` are the elements of S3's XML, so the
-same functions parse and serialize both formats. An empty list means that nothing is configured.
-Invalid rules raise AdminError.
-
-The website configuration uses Garage's JSON, with AWS's element names in the routing rules.
-`redirectAllRequestsTo` is a Garage Lite extension, and so is all of `protection_json`.
+same functions parse both formats. An empty list means that nothing is configured. Invalid rules
+raise AdminError. All of `protection_json` is a Garage Lite extension.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.access.presets import format_prefix, grants_of, other_access
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.cors import CorsDocument
-from garage_lite.core.model.lifecycle import DAY_MS, LifecycleDocument, LifecycleRule
-from garage_lite.core.model.object_lock.configuration import default_retention, is_lock_enabled
-from garage_lite.core.model.vault import MAX_RETENTION, former_locks, is_vault
+from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.object_lock.configuration import is_lock_enabled
+from garage_lite.core.model.setting_json import without_none
+from garage_lite.core.model.vault import former_locks, is_vault
 from garage_lite.core.model.website import (
     DEFAULT_CODE,
     DEFAULT_INDEX,
@@ -28,46 +24,72 @@ from garage_lite.core.model.website import (
     RedirectTo,
     RoutingRule,
     WebsiteDocument,
-    check,
+)
+from garage_lite.core.store.bucket_settings import (
+    CORS,
+    LIFECYCLE,
+    OBJECT_LOCK,
+    QUOTAS,
+    SETTINGS,
+    WEBSITE,
+    AdminUse,
+    BucketSetting,
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.s3.handlers import cors, lifecycle
+from garage_lite.web.s3.documents import cors, lifecycle
 from garage_lite.web.s3.protocol.config_xml import tree_element
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.xml import Element
 
-T = TypeVar("T")
-
-
-def read_cors(rules: list[Any]) -> CorsDocument | None:
-    return _read("corsRules", rules, cors.document_of)
-
-
-def cors_json(document: CorsDocument) -> list[dict[str, Any]]:
-    return cors.rule_trees(document)
+UPDATED_MEMBERS: Final = {
+    setting: "websiteAccess" if setting is WEBSITE else setting.json_name
+    for setting in SETTINGS
+    if setting.admin is AdminUse.UPDATE
+}
 
 
-def read_lifecycle(rules: list[Any]) -> LifecycleDocument | None:
-    return _read("lifecycleRules", rules, lifecycle.document_of)
+def settings_json(bucket: Bucket) -> dict[str, Any]:
+    shown = (setting for setting in SETTINGS if setting.admin is not AdminUse.NONE)
+    return without_none(**{setting.json_name: setting.json(bucket) for setting in shown})
 
 
-def lifecycle_json(document: LifecycleDocument) -> list[dict[str, Any]]:
-    """Serialize lifecycle rules. A prefix in S3's deprecated form becomes a filter, the only form
-    that Garage's clients understand."""
-    rules: list[LifecycleRule] = [{**rule, "old_form": False} for rule in document["rules"]]
-    return lifecycle.rule_trees({**document, "rules": rules})
+def read_settings(bucket: Bucket, fields: AdminFields) -> dict[str, Any]:
+    """Return the validated settings that a request changes, by name."""
+    return {
+        setting.name: _read(setting, member, fields, setting.value(bucket))
+        for setting, member in UPDATED_MEMBERS.items()
+        if fields.has(member)
+    }
 
 
-def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -> T | None:
+def _read(setting: BucketSetting, member: str, fields: AdminFields, before: Any) -> Any:
+    """A member is the setting's value, and an empty one removes it, unless Garage has a form."""
+    if setting is CORS or setting is LIFECYCLE:
+        return read_rules(setting, fields.optional_list(member) or [])
+    if setting is WEBSITE:
+        value: Any = fields.inner(member, lambda inner: read_website(inner, before))
+    elif setting is QUOTAS:
+        value = fields.inner(member, _read_quotas)
+    else:
+        value = fields.raw(member) or None
+    return setting.checked(value)
+
+
+def _read_quotas(fields: AdminFields) -> list[int | None]:
+    return [fields.optional_number("maxSize"), fields.optional_number("maxObjects")]
+
+
+def read_rules(setting: BucketSetting, rules: list[Any]) -> Any:
+    """Parse CORS or lifecycle rules."""
     if not rules:
         return None
+    read = cors.document_of if setting is CORS else lifecycle.document_of
     try:
-        return read([tree_element("Rule", rule) for rule in rules])
+        return setting.checked(read([tree_element("Rule", rule) for rule in rules]))
     except S3Error as error:
         if error.code == "MalformedXML":
-            raise bad_request(f"{what} are not valid S3 rules") from error
+            raise bad_request(f"{setting.json_name} are not valid S3 rules") from error
         raise AdminError(error.code, error.message) from error
     except CallerError as error:
         raise bad_request(error.message) from error
@@ -76,8 +98,7 @@ def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -
 def read_website(fields: AdminFields, before: WebsiteDocument | None) -> WebsiteDocument | None:
     """Parse `websiteAccess`; return None if it disables the website.
 
-    As in Garage, the routing rules of `before` are kept if none are given. Raises AdminError or
-    InvalidSetting.
+    As in Garage, the routing rules of `before` are kept if none are given. Raises AdminError.
     """
     enabled = fields.flag("enabled")
     index, error = fields.optional_text("indexDocument"), fields.optional_text("errorDocument")
@@ -100,7 +121,6 @@ def read_website(fields: AdminFields, before: WebsiteDocument | None) -> Website
         found["rules"] = before["rules"]
     if rules:
         found["rules"] = [_read_rule(AdminFields(rule, "a routing rule")) for rule in rules]
-    check(found)
     return found
 
 
@@ -151,45 +171,11 @@ def _read_redirect(fields: AdminFields) -> RedirectTo:
     return found
 
 
-def website_json(document: WebsiteDocument) -> dict[str, Any]:
-    """Return the `websiteConfig` of a bucket."""
-    shown: dict[str, Any] = {
-        "indexDocument": document["index_document"],
-        "errorDocument": document["error_document"],
-        "routingRules": [_rule_json(rule) for rule in document.get("rules", [])],
-    }
-    redirect_all = document.get("redirect_all")
-    if redirect_all is not None:
-        shown["redirectAllRequestsTo"] = _without_none(
-            HostName=redirect_all["host"], Protocol=redirect_all.get("protocol")
-        )
-    return shown
-
-
-def _rule_json(rule: RoutingRule) -> dict[str, Any]:
-    redirect = rule["redirect"]
-    condition = _without_none(
-        HttpErrorCodeReturnedEquals=rule.get("error"), KeyPrefixEquals=rule.get("prefix")
-    )
-    target = _without_none(
-        HostName=redirect.get("host"),
-        Protocol=redirect.get("protocol"),
-        HttpRedirectCode=redirect["code"],
-        ReplaceKeyPrefixWith=redirect.get("replace_prefix"),
-        ReplaceKeyWith=redirect.get("replace_key"),
-    )
-    return {"Condition": condition or None, "Redirect": target}
-
-
-def _without_none(**members: Any) -> dict[str, Any]:
-    return {name: value for name, value in members.items() if value is not None}
-
-
 def protection_json(catalog: CatalogCache, bucket: Bucket, time: AgreedTime) -> dict[str, Any]:
     """Return the members for Object Lock and the keys in the policy, where they apply."""
     shown: dict[str, Any] = {}
     if is_lock_enabled(bucket):
-        shown["objectLock"] = {"defaultRetention": _retention_json(bucket)}
+        shown["objectLock"] = {"defaultRetention": OBJECT_LOCK.value(bucket) or None}
     if is_vault(bucket):
         shown["vault"] = True
     former = [
@@ -199,8 +185,6 @@ def protection_json(catalog: CatalogCache, bucket: Bucket, time: AgreedTime) -> 
     ]
     if former:
         shown["formerVaultPeriods"] = former
-    if (days := bucket.documents.get(MAX_RETENTION)) is not None:
-        shown["maxRetentionDays"] = days
     others = [
         {"accessKeyId": key.id, "name": key.name.value, "access": kinds}
         for key_id, kinds in other_access(bucket).items()
@@ -221,11 +205,3 @@ def protection_json(catalog: CatalogCache, bucket: Bucket, time: AgreedTime) -> 
     if presets:
         shown["presetKeys"] = presets
     return shown
-
-
-def _retention_json(bucket: Bucket) -> dict[str, Any] | None:
-    default = default_retention(bucket)
-    if default is None:
-        return None
-    period = {"days": default.days} if default.days else {"years": default.years}
-    return {"mode": default.mode.value, **period}

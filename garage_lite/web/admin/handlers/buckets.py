@@ -10,11 +10,11 @@ from typing import Any, Final
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
 from garage_lite.core.model.access.exposure import PublicRoute, public_routes, unblocked_routes
-from garage_lite.core.model.access.settings import access_documents, policy_of, public_access
+from garage_lite.core.model.access.settings import policy_of, public_access
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
-from garage_lite.core.store.buckets import LocalAlias, Setting
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.buckets import LocalAlias
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
-from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.core.store.share_links import bucket_links
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.access_keys import (
@@ -26,13 +26,10 @@ from garage_lite.web.admin.handlers.access_keys import (
 )
 from garage_lite.web.admin.handlers.addresses import public_site_url
 from garage_lite.web.admin.handlers.bucket_config import (
-    cors_json,
-    lifecycle_json,
+    UPDATED_MEMBERS,
     protection_json,
-    read_cors,
-    read_lifecycle,
-    read_website,
-    website_json,
+    read_settings,
+    settings_json,
 )
 from garage_lite.web.admin.protocol.context import AdminContext, StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
@@ -115,34 +112,15 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     "id",
     password=False,
     audit_id="bucketId",
-    audit_variant=only_field("websiteAccess", "quotas", "corsRules", "lifecycleRules"),
+    audit_variant=only_field(*UPDATED_MEMBERS.values()),
 )
 async def update_bucket(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
-    settings = fields.inner("body", partial(_settings, bucket)) or {}
+    settings = fields.inner("body", partial(read_settings, bucket)) or {}
     fields.end()
     if settings:
         await context.buckets.configure(bucket.id, settings)
     return await bucket_json(context, bucket.id)
-
-
-def _settings(bucket: Bucket, fields: AdminFields) -> dict[Setting, Any]:
-    found: dict[Setting, Any] = {}
-    if fields.has("websiteAccess"):
-        before = bucket.website.value
-        found["website"] = fields.inner("websiteAccess", lambda inner: read_website(inner, before))
-    if fields.has("quotas"):
-        found["quotas"] = fields.inner("quotas", _quotas)
-    cors, lifecycle = fields.optional_list("corsRules"), fields.optional_list("lifecycleRules")
-    if cors is not None:
-        found["cors"] = read_cors(cors)
-    if lifecycle is not None:
-        found["lifecycle"] = read_lifecycle(lifecycle)
-    return found
-
-
-def _quotas(fields: AdminFields) -> list[int | None]:
-    return [fields.optional_number("maxSize"), fields.optional_number("maxObjects")]
 
 
 @changes("DeleteBucket", "id", body=Body.NONE, password=False, audit_id="bucketId")
@@ -263,30 +241,21 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
     website = bucket.website.value
-    max_size, max_objects = bucket.quotas.value or (None, None)
     shown: dict[str, Any] = {
         "id": bucket.id.hex(),
         "created": format_date(bucket.created_ms),
         "globalAliases": _aliases(bucket),
         "websiteAccess": website is not None,
+        **settings_json(bucket),
     }
-    if website is not None:
-        shown["websiteConfig"] = website_json(website)
-        if urls := _website_urls(context, bucket):
-            shown["websiteUrls"] = urls
-    if bucket.cors.value is not None:
-        shown["corsRules"] = cors_json(bucket.cors.value)
-    if bucket.lifecycle.value is not None:
-        shown["lifecycleRules"] = lifecycle_json(bucket.lifecycle.value)
-    if encrypts_by_default(bucket):
-        shown["encryption"] = ALGORITHM
+    if website is not None and (urls := _website_urls(context, bucket)):
+        shown["websiteUrls"] = urls
     if bucket.versioning.value:
         shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
     shown |= _routes_json(context, bucket)
-    shown |= access_documents(bucket)
     shown |= protection_json(context.catalog, bucket, context.storage.tables.agreed_time)
     return shown | {
         "keys": _keys_json(context, bucket),
@@ -296,7 +265,6 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
         "unfinishedMultipartUploads": counters.uploads,
         "unfinishedMultipartUploadParts": counters.parts,
         "unfinishedMultipartUploadBytes": counters.part_bytes,
-        "quotas": {"maxSize": max_size, "maxObjects": max_objects},
     }
 
 
@@ -333,6 +301,10 @@ def bucket_id(text: str) -> BucketId:
     if len(found) != BUCKET_ID_BYTES:
         raise bad_request("Invalid bucket id")
     return BucketId(found)
+
+
+def config_of(context: StoreContext) -> BucketConfig:
+    return BucketConfig(context.buckets, context.catalog)
 
 
 def existing_bucket(context: StoreContext, text: str) -> Bucket:

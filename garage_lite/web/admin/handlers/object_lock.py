@@ -9,7 +9,8 @@ from garage_lite.core.model.object_lock.configuration import (
     LockMode,
     default_retention,
 )
-from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
+from garage_lite.core.store.bucket_settings import MAX_RETENTION
+from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
@@ -37,7 +38,7 @@ async def set_max_retention(context: StoreContext, fields: AdminFields) -> Any:
     fields.end()
     if remove == (days is not None):
         raise bad_request("Give either `days` or `remove`.")
-    await context.buckets.set_max_retention(bucket.id, days)
+    await config_of(context).set(bucket, MAX_RETENTION, days)
     return await bucket_json(context, bucket.id)
 
 

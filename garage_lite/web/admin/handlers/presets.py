@@ -42,8 +42,7 @@ from garage_lite.core.model.vault import (
     former_locks,
     is_vault,
 )
-from garage_lite.core.store.access import edited_policy
-from garage_lite.core.store.buckets import Setting
+from garage_lite.core.store.bucket_config import edited_policy
 from garage_lite.core.store.catalog.bucket_rows import stored_bucket
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.access_keys import existing_key, key_json
@@ -114,6 +113,7 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
         bucket = context.catalog.resolve(name)
     retention = _vault_retention(default_retention(bucket) if bucket else None, days, mode)
     days = retention.period_ms // DAY_MS
+    # The store would refuse the policy only after the steps that can't be undone.
     context.features.require_storable(Feature.ACCESS_CONTROL)
     if bucket is not None:
         # Object Lock can't be undone, so first check what the later steps could refuse.
@@ -219,11 +219,14 @@ async def _update(
     for tries_left in reversed(range(_TRIES_MAX)):
         # The catalog cache lacks changes that are not durable yet, so a retry from it would fail.
         bucket = stored_bucket(context.storage.tables.latest(), bucket_id)
-        settings: dict[Setting, Any] = {"policy": _policy(context, bucket, add, drop)}
+        settings: dict[str, Any] = {"policy": _policy(context, bucket, add, drop)}
         if vault_days is not None:
             settings["lifecycle"] = _vault_lifecycle(bucket, vault_days)
         try:
-            await context.buckets.configure(bucket_id, settings, based_on=bucket)
+            edited = None if add else bucket
+            await context.buckets.configure(
+                bucket_id, settings, based_on=bucket, edited_from=edited
+            )
             return
         except OperationAborted:
             if not tries_left:
@@ -243,8 +246,6 @@ def _policy(
     def keep(grant: Grant) -> bool:
         return context.catalog.key(grant.key_id) is not None and not drop(grant)
 
-    if add is not None:
-        context.features.require_storable(Feature.ACCESS_CONTROL)
     try:
         return edited_policy(rewrite(stored_text(bucket), name or "*", keep, add))
     except MalformedPolicy as error:

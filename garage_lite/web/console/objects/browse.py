@@ -12,7 +12,7 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import key_from, object_handler, requested_bucket
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.s3.handlers.listing import decode_token, encode_token, etag_text
+from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.errors import as_s3_error
 
 PAGE_KEYS: Final = 200

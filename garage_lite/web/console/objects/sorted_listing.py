@@ -23,7 +23,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.ordering import SORTS, Order, Search
 from garage_lite.web.console.objects.request import folder_from, object_handler, requested_bucket
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.s3.handlers.listing import decode_token, encode_token
+from garage_lite.web.s3.documents.listing import decode_token, encode_token
 
 ENTRIES_MAX: Final = 1000
 """Maximum number of entries in a response."""

@@ -13,14 +13,15 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from garage_lite.core.model.access.actions import GET_OBJECT, VERSIONED
+from garage_lite.core.model.access.actions import GET_OBJECT, ON_BUCKETS, VERSIONED
 from garage_lite.core.model.access.settings import has_object_acls
 from garage_lite.core.model.object_lock.configuration import is_lock_enabled
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.store.objects.requests import ANY
 from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.documents.table import DOCUMENTS
 from garage_lite.web.s3.protocol.headers import LOCK_HEADERS
-from garage_lite.web.s3.protocol.operations import OPERATIONS
+from garage_lite.web.s3.protocol.operations import OPERATIONS, bucket_operations
 
 GET_TAGS: Final = "s3:GetObjectTagging"
 GET_RETENTION: Final = "s3:GetObjectRetention"
@@ -135,20 +136,6 @@ _RENAMED: Final = {
     "ListBucketVersions": "ListObjectVersions",
     "ListBucketMultipartUploads": "ListMultipartUploads",
     "ListMultipartUploadParts": "ListParts",
-    "GetBucketCORS": "GetBucketCors",
-    "PutBucketCORS": "PutBucketCors DeleteBucketCors",
-    "PutBucketTagging": "DeleteBucketTagging",
-    "GetBucketPublicAccessBlock": "GetPublicAccessBlock",
-    "PutBucketPublicAccessBlock": "PutPublicAccessBlock DeletePublicAccessBlock",
-    "PutBucketOwnershipControls": "DeleteBucketOwnershipControls",
-    "GetLifecycleConfiguration": "GetBucketLifecycleConfiguration",
-    "PutLifecycleConfiguration": "PutBucketLifecycleConfiguration DeleteBucketLifecycle",
-    "GetEncryptionConfiguration": "GetBucketEncryption",
-    "PutEncryptionConfiguration": "PutBucketEncryption DeleteBucketEncryption",
-    "GetBucketObjectLockConfiguration": "GetObjectLockConfiguration",
-    "PutBucketObjectLockConfiguration": "PutObjectLockConfiguration",
-    "GetBucketNotification": "GetBucketNotificationConfiguration",
-    "PutBucketNotification": "PutBucketNotificationConfiguration",
     "GetAccelerateConfiguration": "GetBucketAccelerateConfiguration",
     "GetReplicationConfiguration": "GetBucketReplication",
     **{
@@ -157,10 +144,18 @@ _RENAMED: Final = {
     },
 }
 """The operations that need one action, by that action, unless it has the operation's name."""
+_ON_SETTINGS: Final = {
+    name: (Rule(f"s3:{'Get' if method == 'GET' else 'Put'}{document.action}"),)
+    for document in DOCUMENTS
+    for method, name in bucket_operations(document.subresource).items()
+    if f"s3:{name}" not in ON_BUCKETS
+}
+"""Deleting a setting needs the action for putting it, unless AWS has an action of that name."""
 
 RULES: Final[dict[str, tuple[Rule, ...]]] = (
     {name: (Rule(f"s3:{name}"),) for name in OPERATIONS}
     | {name: (Rule(f"s3:{each}"),) for each, names in _RENAMED.items() for name in names.split()}
+    | _ON_SETTINGS
     | _ON_OBJECTS
 )
 """The rules for the target of each operation. The first is the operation's own action."""

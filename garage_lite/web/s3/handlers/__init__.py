@@ -6,14 +6,13 @@ post          PostObject
 copy          CopyObject, UploadPartCopy
 multipart     multipart uploads
 listing       ListObjects, ListObjectsV2, ListObjectVersions
-tagging       object and bucket tags
-buckets       bucket creation, deletion, listing and versioning
-cors          CORS configuration, preflight requests and response headers
-encryption    a bucket's default encryption
-lifecycle     lifecycle configuration and the expiration header
-notification  rules for event notifications
-access/       bucket policies, public access blocks and ACLs
-website       website configuration
-object_lock   Object Lock: configuration, retention and legal holds
+tagging       object tags
+buckets       bucket creation, deletion and listing
+settings      a bucket's settings
+acl           canned ACLs of buckets and objects
+object_access the access checks that need the stored object
+cors          CORS preflight requests and response headers
+expiration    the headers that announce the effect of lifecycle rules
+object_lock   retention and legal holds
 unconfigured  GET operations for unsupported settings
 """

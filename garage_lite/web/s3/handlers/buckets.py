@@ -16,18 +16,18 @@ from garage_lite.core.errors import (
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model.access.settings import Ownership, names_key
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
-from garage_lite.core.store.buckets import Setting
+from garage_lite.core.store.bucket_settings import OWNERSHIP
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import creates_with_lock
-from garage_lite.web.s3.handlers.access.settings import access_of
+from garage_lite.web.s3.handlers.settings import config_of
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, owner_xml, parse_body, xml_response
+from garage_lite.web.s3.protocol.responses import owner_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.xml import escape
 
@@ -101,7 +101,7 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     object_lock = creates_with_lock(request)
     body = await request.body.read_all(XML_BYTES_MAX)
     region = context.settings.region
-    settings: dict[Setting, Any] = {}
+    settings: dict[str, Any] = {}
     if request.header("x-amz-acl") == PUBLIC_READ:
         settings["acl"] = PUBLIC_READ
     ownership = _ownership(request)
@@ -125,7 +125,7 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
             # While an older node remains, the header has no effect, as on that node.
             with suppress(NotAllowedHere):
                 created = context.catalog.bucket_by_id(new)
-                await access_of(context).set_ownership(created, ownership)
+                await config_of(context).set(created, OWNERSHIP, ownership.value)
     return HttpResponse(headers=[("Location", f"/{request.bucket_name}")])
 
 
@@ -167,22 +167,3 @@ async def get_bucket_location(context: S3Context, request: S3Request) -> HttpRes
     """Return the region. As in AWS, us-east-1 is an empty element."""
     region = context.settings.region
     return xml_response("LocationConstraint", "" if region == "us-east-1" else escape(region))
-
-
-async def get_bucket_versioning(context: S3Context, request: S3Request) -> HttpResponse:
-    state = Versioning(request.bucket.versioning.value)
-    text = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}.get(state)
-    return xml_response("VersioningConfiguration", f"<Status>{text}</Status>" if text else "")
-
-
-async def put_bucket_versioning(context: S3Context, request: S3Request) -> HttpResponse:
-    """Set versioning to Enabled or Suspended. As in AWS, it can never be turned off again."""
-    root = parse_body(await request.body.read_all(XML_BYTES_MAX), "VersioningConfiguration")
-    if (root.value("MfaDelete") or "").strip().title() == "Enabled":
-        raise S3Error("NotImplemented", "MFA delete is not implemented.")
-    states = {"Enabled": Versioning.ENABLED, "Suspended": Versioning.SUSPENDED}
-    state = states.get((root.value("Status") or "").strip().title())
-    if state is None:
-        raise malformed_xml()
-    await context.buckets.set_versioning(request.bucket.id, state)
-    return HttpResponse()

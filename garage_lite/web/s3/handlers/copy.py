@@ -15,9 +15,9 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.auth.permissions import check_owner
-from garage_lite.web.s3.handlers.access.objects import authorize_copy
-from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
+from garage_lite.web.s3.handlers.object_access import authorize_copy
 from garage_lite.web.s3.handlers.put import require_whole_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error

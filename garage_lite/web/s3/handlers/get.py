@@ -18,7 +18,7 @@ from garage_lite.web.s3.auth.actions import GET_LEGAL_HOLD, GET_RETENTION, GET_T
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL
 from garage_lite.web.s3.auth.permissions import allowed_options
-from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (

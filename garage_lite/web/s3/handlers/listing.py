@@ -1,20 +1,18 @@
 """ListObjects, ListObjectsV2 and ListObjectVersions.
 
-A continuation token is opaque to clients. It is the base64 encoding of `i` (resume at the key) or
-`x` (resume after it), followed by the key. A page of 1,000 keys is built with one f-string per key.
+A page of 1,000 keys is built with one f-string per key.
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
 import re
 from collections.abc import Sequence
 from typing import Final
 
-from garage_lite.core.limits import KEY_BYTES_MAX, LIST_KEYS_MAX
+from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, VersionEntry
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import iso_date
@@ -42,31 +40,6 @@ def prefixes_xml(prefixes: Sequence[bytes], encoded: bool) -> str:
             for prefix in prefixes
         ]
     )
-
-
-def etag_text(etag: bytes, parts: int) -> str:
-    return f"{etag.hex()}-{parts}" if parts else etag.hex()
-
-
-def encode_token(mark: ListMarker) -> str:
-    kind = b"i" if mark.inclusive else b"x"
-    return base64.urlsafe_b64encode(kind + mark.key).decode()
-
-
-def decode_token(token: str) -> ListMarker:
-    """Invert `encode_token`. Raises InvalidArgument for an invalid token."""
-    try:
-        data = base64.b64decode(token, altchars=b"-_", validate=True)
-        data[1:].decode()
-    except (binascii.Error, ValueError):
-        data = b""
-    if data[:1] not in (b"i", b"x") or len(data) > KEY_BYTES_MAX + 1:
-        raise S3Error(
-            "InvalidArgument",
-            "The continuation token provided is incorrect",
-            ("ArgumentName", "continuation-token"),
-        )
-    return ListMarker(data[1:], data[:1] == b"i")
 
 
 def _contents(entries: Sequence[ListEntry], encoded: bool, owner: str) -> str:

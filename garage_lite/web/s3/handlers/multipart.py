@@ -23,7 +23,7 @@ from garage_lite.core.store.objects.checksums import DIGEST_BYTES
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
-from garage_lite.web.s3.handlers.lifecycle import abort_headers, expiration_headers
+from garage_lite.web.s3.handlers.expiration import abort_headers, expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error

@@ -1,19 +1,11 @@
-"""Getting and setting a bucket's Object Lock configuration, and the lock of a version."""
+"""Getting and setting the retention and the legal hold of a version."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
 
-from garage_lite.core.errors import InvalidBucketState, KeyIsDeleted
-from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.object_lock.configuration import (
-    DefaultRetention,
-    LockMode,
-    default_retention,
-    is_lock_enabled,
-)
+from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock, parse_date
 from garage_lite.core.model.vault import (
     check_not_weaker,
@@ -24,12 +16,11 @@ from garage_lite.core.store.objects.lock.changes import require_lock
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import HOLD_STATES, check_limits, may_bypass
-from garage_lite.web.s3.handlers.access.objects import authorize_target
+from garage_lite.web.s3.documents.object_lock import BYTES_MAX, read_mode
 from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.handlers.object_access import authorize_target
 from garage_lite.web.s3.protocol.config_xml import (
-    Tree,
     check_children,
-    number,
     read_body,
     read_document,
     text,
@@ -39,57 +30,6 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
-from garage_lite.web.s3.protocol.xml import Element
-
-XML_BYTES_MAX: Final = 16 * 1024
-
-
-async def get_configuration(context: S3Context, request: S3Request) -> HttpResponse:
-    if not is_lock_enabled(request.bucket):
-        raise S3Error(
-            "ObjectLockConfigurationNotFoundError",
-            "Object Lock configuration does not exist for this bucket",
-        )
-    tree: Tree = {"ObjectLockEnabled": "Enabled"}
-    if (default := default_retention(request.bucket)) is not None:
-        period = {"Days": default.days} if default.days else {"Years": default.years}
-        tree["Rule"] = {"DefaultRetention": {"Mode": default.mode.value, **period}}
-    return xml_response("ObjectLockConfiguration", tree_xml(tree))
-
-
-async def put_configuration(context: S3Context, request: S3Request) -> HttpResponse:
-    """Enable the lock on a versioned bucket, and set or remove its default retention."""
-    root = await read_document(request, "ObjectLockConfiguration", XML_BYTES_MAX)
-    check_children(root, ("ObjectLockEnabled", "Rule"))
-    if text(root, "ObjectLockEnabled") != "Enabled":
-        raise malformed_xml()
-    rule = root.child("Rule")
-    default = None if rule is None else parse_default_retention(rule)
-    if request.bucket.versioning.value != Versioning.ENABLED:
-        raise InvalidBucketState(
-            "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
-        )
-    await context.buckets.set_object_lock(request.bucket.id, default, by_key=True)
-    return HttpResponse()
-
-
-def parse_default_retention(rule: Element) -> DefaultRetention:
-    check_children(rule, ("DefaultRetention",))
-    element = rule.child("DefaultRetention")
-    if element is None:
-        raise malformed_xml()
-    check_children(element, ("Mode", "Days", "Years"))
-    days, years = number(element, "Days"), number(element, "Years")
-    if (days is None) == (years is None):
-        raise malformed_xml()
-    return DefaultRetention(_mode(element), days, years)
-
-
-def _mode(element: Element) -> LockMode:
-    mode = text(element, "Mode")
-    if mode not in LockMode.__members__:
-        raise malformed_xml()
-    return LockMode(mode)
 
 
 async def get_retention(context: S3Context, request: S3Request) -> HttpResponse:
@@ -103,14 +43,14 @@ async def get_retention(context: S3Context, request: S3Request) -> HttpResponse:
 async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
     """Set the retention of a version. An empty document removes it."""
     require_lock(request.bucket)
-    root = await read_document(request, "Retention", XML_BYTES_MAX)
+    root = await read_document(request, "Retention", BYTES_MAX)
     check_children(root, ("Mode", "RetainUntilDate"))
     retention = None
     if root.children:
         until_ms = parse_date(text(root, "RetainUntilDate") or "")
         if until_ms is None:
             raise malformed_xml()
-        retention = Retention(_mode(root), until_ms)
+        retention = Retention(read_mode(root), until_ms)
     elif root.text.strip():
         raise malformed_xml()
     bypass = may_bypass(request, await _authorize(context, request, VersionLock(retention)))
@@ -133,7 +73,7 @@ async def get_legal_hold(context: S3Context, request: S3Request) -> HttpResponse
 
 async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse:
     require_lock(request.bucket)
-    root = parse_body(await read_body(request, XML_BYTES_MAX), "LegalHold", "ObjectLockLegalHold")
+    root = parse_body(await read_body(request, BYTES_MAX), "LegalHold", "ObjectLockLegalHold")
     check_children(root, ("Status",))
     is_on = HOLD_STATES.get(text(root, "Status") or "")
     if is_on is None:

@@ -28,7 +28,7 @@ from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 from garage_lite.web.s3.body.form_data import FormReader, boundary_of
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
-from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.handlers.put import version_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error

@@ -15,8 +15,8 @@ from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import may_bypass, requested_lock
-from garage_lite.web.s3.handlers.access.objects import authorize_target
-from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.expiration import expiration_headers
+from garage_lite.web.s3.handlers.object_access import authorize_target
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (

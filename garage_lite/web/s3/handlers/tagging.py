@@ -1,38 +1,29 @@
-"""Getting, setting and deleting the tags of objects and buckets.
+"""Getting, setting and deleting the tags of objects.
 
 Object tags belong to one version, and changing them does not create a new version. Reading them
-requires read permission on the bucket, and setting them requires write permission. Bucket tags
-require the owner permission.
+requires read permission on the bucket, and setting them requires write permission.
 """
 
 from __future__ import annotations
-
-from typing import Final
 
 from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import (
     ATTRIBUTE,
-    BUCKET_TAGS_MAX,
     OBJECT_TAGS_MAX,
     Tags,
     document,
     from_attributes,
-    from_document,
 )
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
-from garage_lite.web.s3.handlers.access.objects import authorize_target
 from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.handlers.object_access import authorize_target
 from garage_lite.web.s3.protocol.config_xml import read_body, tree_xml
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import xml_response
-from garage_lite.web.s3.protocol.tags import parse_tagging, tagging_tree
-
-XML_BYTES_MAX: Final = 256 * 1024
-"""Large enough for fifty tags of maximum length, with every character as a character reference."""
+from garage_lite.web.s3.protocol.tags import TAGGING_BYTES_MAX, parse_tagging, tagging_tree
 
 
 async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
@@ -48,7 +39,7 @@ async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResp
 
 
 async def put_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
-    tags = parse_tagging(await read_body(request, XML_BYTES_MAX), OBJECT_TAGS_MAX)
+    tags = parse_tagging(await read_body(request, TAGGING_BYTES_MAX), OBJECT_TAGS_MAX)
     facts = RequestFacts(request)
     facts.tags = tags
     await authorize_target(context, facts)
@@ -72,21 +63,3 @@ async def _set(context: S3Context, request: S3Request, tags: Tags) -> ObjectVers
 
 def _version_header(version: ObjectVersion) -> list[tuple[str, str]]:
     return [] if version.null else [("x-amz-version-id", version.version_id)]
-
-
-async def get_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
-    tags = from_document(request.bucket.tags.value)
-    if not tags:
-        raise S3Error("NoSuchTagSet", "The TagSet does not exist")
-    return xml_response("Tagging", tree_xml(tagging_tree(tags)))
-
-
-async def put_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
-    tags = parse_tagging(await read_body(request, XML_BYTES_MAX), BUCKET_TAGS_MAX)
-    await context.buckets.configure(request.bucket.id, {"tags": document(tags) or None})
-    return HttpResponse()
-
-
-async def delete_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
-    await context.buckets.configure(request.bucket.id, {"tags": None})
-    return HttpResponse(204)

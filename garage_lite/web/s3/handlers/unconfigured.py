@@ -7,13 +7,12 @@ NotImplemented.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.operations import UNCONFIGURED
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import xml_response
 
@@ -43,16 +42,12 @@ DOCUMENTS: Final = {
     "ListBucketMetricsConfigurations": ("ListMetricsConfigurationsResult", _NO_MORE),
 }
 """Root element and content, for the operations where AWS returns a default document."""
-if {*ERRORS, *DOCUMENTS} != UNCONFIGURED:
-    raise AssertionError("the operations that are never set are those with an answer")
 
 
-def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[HttpResponse]]:
-    """Return the handler for an operation in `UNCONFIGURED`."""
+async def _handle(name: str, context: S3Context, request: S3Request) -> HttpResponse:
+    if name in ERRORS:
+        raise S3Error(*ERRORS[name])
+    return xml_response(*DOCUMENTS[name])
 
-    async def handle(context: S3Context, request: S3Request) -> HttpResponse:
-        if name in ERRORS:
-            raise S3Error(*ERRORS[name])
-        return xml_response(*DOCUMENTS[name])
 
-    return handle
+HANDLERS: Final = {name: partial(_handle, name) for name in (*ERRORS, *DOCUMENTS)}

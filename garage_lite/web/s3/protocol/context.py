@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.ports import Clock, Entropy
@@ -13,7 +13,6 @@ from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.wire.features import Feature
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +51,7 @@ class S3Context:
     settings: S3Settings
     calendar: Calendar = Calendar()
     """The calendar by which lifecycle rules expire objects."""
-    has_layout: Callable[[], bool] = lambda: True
+    has_layout: Callable[[], bool] = field(kw_only=True)
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     is_ready: Callable[[], bool] = lambda: False
     """Returns whether enough nodes are up for reads and writes."""
-    require_feature: Callable[[Feature], None] = lambda _: None
-    """Raises NotAllowedHere unless every node can store what a feature needs."""

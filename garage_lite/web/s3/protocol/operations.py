@@ -1,7 +1,7 @@
 """Routing tables that map a request to its S3 operation and the permission it requires.
 
 Every AWS operation is listed, implemented or not, so that a request never falls through to another
-operation (a policy probe to a listing, or `DELETE ?acl` to a deletion). Unimplemented operations
+operation (a policy probe to a listing, or `DELETE ?acl` to a deletion). Those without a handler
 return 501. Permissions are those of Garage 2.5: there is a list of reads and a list of writes, and
 everything else requires owner. An authorization matrix can be generated from these tables.
 """
@@ -38,7 +38,6 @@ class RequiredPermission(StrEnum):
 class S3Operation:
     name: str
     permission: RequiredPermission
-    implemented: bool
 
 
 READ: Final = frozenset(
@@ -78,65 +77,6 @@ WRITE: Final = frozenset(
         "AbortMultipartUpload",
     ]
 )
-_IMPLEMENTED_OTHERS: Final = frozenset(
-    [
-        "CreateBucket",
-        "DeleteBucket",
-        "DeleteBucketCors",
-        "DeleteBucketEncryption",
-        "DeleteBucketLifecycle",
-        "DeleteBucketOwnershipControls",
-        "DeleteBucketPolicy",
-        "DeleteBucketTagging",
-        "DeleteBucketWebsite",
-        "DeletePublicAccessBlock",
-        "GetBucketCors",
-        "GetBucketEncryption",
-        "GetBucketLifecycleConfiguration",
-        "GetBucketNotificationConfiguration",
-        "GetBucketOwnershipControls",
-        "GetBucketPolicy",
-        "GetBucketPolicyStatus",
-        "GetBucketTagging",
-        "GetBucketWebsite",
-        "GetObjectAcl",
-        "GetPublicAccessBlock",
-        "ListBuckets",
-        "PutBucketAcl",
-        "PutBucketCors",
-        "PutBucketEncryption",
-        "PutBucketLifecycleConfiguration",
-        "PutBucketNotificationConfiguration",
-        "PutBucketOwnershipControls",
-        "PutBucketPolicy",
-        "PutBucketTagging",
-        "PutBucketVersioning",
-        "PutBucketWebsite",
-        "PutObjectAcl",
-        "PutObjectLegalHold",
-        "PutObjectLockConfiguration",
-        "PutPublicAccessBlock",
-    ]
-)
-UNCONFIGURED: Final = frozenset(
-    [
-        "GetBucketAccelerateConfiguration",
-        "GetBucketAnalyticsConfiguration",
-        "GetBucketIntelligentTieringConfiguration",
-        "GetBucketInventoryConfiguration",
-        "GetBucketLogging",
-        "GetBucketMetricsConfiguration",
-        "GetBucketReplication",
-        "GetBucketRequestPayment",
-        "ListBucketAnalyticsConfigurations",
-        "ListBucketIntelligentTieringConfigurations",
-        "ListBucketInventoryConfigurations",
-        "ListBucketMetricsConfigurations",
-    ]
-)
-"""Operations on settings that cannot be configured here. They return AWS's response for a setting
-that was never configured (handlers/unconfigured.py)."""
-IMPLEMENTED: Final = READ | WRITE | _IMPLEMENTED_OTHERS | UNCONFIGURED
 
 _ROUTES: Final = """
 service GET
@@ -285,7 +225,7 @@ def _operation(name: str) -> S3Operation:
         right = RequiredPermission.CREATE_BUCKET
     else:
         right = RequiredPermission.OWNER
-    return S3Operation(name, right, name in IMPLEMENTED)
+    return S3Operation(name, right)
 
 
 def _read_routes() -> dict[tuple[Scope, str], list[_Route]]:
@@ -314,6 +254,16 @@ SUB_RESOURCES: Final = frozenset(
 _WITHOUT_QUERY: Final = {
     group: [route for route in routes if not route[0]] for group, routes in ROUTES.items()
 }
+
+
+def bucket_operations(subresource: str) -> dict[str, str]:
+    """Return the names of the operations on a subresource of a bucket, by method."""
+    return {
+        method: operation.name
+        for method in ("GET", "PUT", "DELETE")
+        for first, _, _, operation in ROUTES[Scope.BUCKET, method]
+        if first == subresource
+    }
 
 
 def find_operation(

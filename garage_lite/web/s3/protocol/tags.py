@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import unquote_plus
 
+from garage_lite.core.model.setting_json import tags_json
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tag, Tags, checked
 from garage_lite.web.s3.protocol.config_xml import Tree, check_children, discard_empty
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -13,6 +14,8 @@ from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body
 from garage_lite.web.s3.protocol.xml import Element
 
 HEADER: Final = "x-amz-tagging"
+TAGGING_BYTES_MAX: Final = 256 * 1024
+"""Large enough for fifty tags of maximum length, with every character as a character reference."""
 
 
 def read_tags(element: Element) -> Tags:
@@ -29,13 +32,12 @@ def _tag(element: Element) -> Tag:
     return Tag(key.text, value.text)
 
 
-def tag_trees(tags: Sequence[Tag]) -> list[Tree]:
-    return [{"Key": tag.key, "Value": tag.value} for tag in tags]
-
-
 def parse_tagging(body: bytes, count_max: int) -> Tags:
     """Parse a Tagging document with at most `count_max` tags. Raises MalformedXML or InvalidTag."""
-    root = parse_body(body, "Tagging")
+    return read_tagging(parse_body(body, "Tagging"), count_max)
+
+
+def read_tagging(root: Element, count_max: int) -> Tags:
     check_children(root, ["TagSet"])
     found = root.child("TagSet") or Element("TagSet")
     if root.text.strip():
@@ -46,7 +48,7 @@ def parse_tagging(body: bytes, count_max: int) -> Tags:
 
 def tagging_tree(tags: Sequence[Tag]) -> Tree:
     """Return the content of a Tagging document."""
-    return {"TagSet": {"Tag": tag_trees(tags)}}
+    return {"TagSet": {"Tag": tags_json(tags)}}
 
 
 def parse_tagging_header(value: str | None) -> Tags:

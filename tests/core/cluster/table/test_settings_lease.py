@@ -19,12 +19,11 @@ from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.rowkeys import Table, catalog_row, object_prefix
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
-from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas
-from tests.core.tables_on_disk import no_k2v_items
+from tests.core.lone_buckets import lone_buckets
 from tests.sim.harness.loop import run
 
 HOLD_SECONDS = HOLD_US / 1_000_000
@@ -38,7 +37,7 @@ class Operations:
         tables, clock, entropy = w[number], w.members[number].clock, w.members[number].entropy
         self.settings = tables.settings
         self.catalog = catalog
-        self.buckets = Buckets(tables, clock, entropy, holds_items=no_k2v_items)
+        self.buckets = lone_buckets(tables, clock, entropy)
         self.keys = AccessKeys(tables, catalog, clock, entropy)
 
     def is_fresh(self) -> bool:

@@ -25,11 +25,11 @@ from garage_lite.core.limits import (
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.k2v import Counts
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.k2v.ranges import K2vRange, ResponseBudget, ResponseReservation
 from garage_lite.core.store.k2v.service import Insert, ItemFilter
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.rows import simulated
+from tests.core.lone_buckets import lone_buckets
 from tests.core.store.k2v.nodes import BUCKET, PK, K2vNodes
 
 NODES = pytest.mark.parametrize("nodes", [1, 3])
@@ -114,7 +114,7 @@ async def test_nothing_is_written_to_a_bucket_that_is_gone() -> None:
 @simulated
 async def test_a_bucket_with_items_is_not_empty(nodes: int) -> None:
     async with K2vNodes(nodes) as w:
-        buckets = Buckets(
+        buckets = lone_buckets(
             w[0], w.members[0].clock, w.members[0].entropy, holds_items=w.k2v[0].holds_any
         )
         assert not await w.k2v[0].holds_any(BUCKET)

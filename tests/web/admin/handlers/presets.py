@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 
 from garage_lite.core.model.access.presets import stored_text
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import POLICY
 
 OWN = {
     "Effect": "Deny",
@@ -22,8 +23,8 @@ def policy(lone, name="photos"):
 
 async def put_policy(lone, document):
     context = lone.context
-    access = BucketAccess(context.buckets, context.catalog, context.features.require_storable)
-    await access.set_policy(context.catalog.resolve("photos"), json.dumps(document).encode())
+    access = BucketConfig(context.buckets, context.catalog)
+    await access.set(context.catalog.resolve("photos"), POLICY, json.dumps(document))
 
 
 async def target(lone, bucket=None):

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
-from garage_lite.web.admin.handlers.bucket_config import (
-    cors_json,
-    lifecycle_json,
-    read_cors,
-    read_lifecycle,
-)
+from garage_lite.core.model.setting_json import cors_json, lifecycle_json
+from garage_lite.core.store import bucket_settings
+from garage_lite.web.admin.handlers.bucket_config import read_rules
 from garage_lite.web.admin.protocol.errors import AdminError
+
+read_cors = partial(read_rules, bucket_settings.CORS)
+read_lifecycle = partial(read_rules, bucket_settings.LIFECYCLE)
 
 CORS = {
     "ID": "a",

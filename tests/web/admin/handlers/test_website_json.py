@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from garage_lite.core.model.setting_json import website_json
 from garage_lite.core.model.website import WebsiteDocument
-from garage_lite.web.admin.handlers.bucket_config import website_json
 from tests.web.admin.conftest import Lone
 
 RULES = [

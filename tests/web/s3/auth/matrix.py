@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
+from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import ROUTES, RequiredPermission, S3Operation, Scope
 from tests.web.forms import post, signed_fields
 from tests.web.world import Answer, S3World, request_bytes
@@ -109,7 +110,7 @@ class Matrix(S3World):
 ON_BUCKET = [
     cell
     for cell in CELLS
-    if cell.scope is not Scope.SERVICE and cell.operation.implemented
+    if cell.scope is not Scope.SERVICE and cell.operation.name in HANDLERS
     if cell.operation.name != "CreateBucket"
 ]
 REPAIRS = {"GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"}

@@ -14,10 +14,11 @@ import pytest_asyncio
 from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.model.access import actions
 from garage_lite.core.model.buckets import Permission
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import POLICY, PUBLIC_ACCESS_BLOCK
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.s3.auth.actions import RULES
-from garage_lite.web.s3.protocol.operations import IMPLEMENTED
+from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.site.service import SiteContext, SiteService
 from tests.web.forms import post, signed_fields
 from tests.web.listener import listen
@@ -36,7 +37,7 @@ async def w(tmp_path):
 
 
 def test_a_policy_can_name_every_operation():
-    on_bucket = IMPLEMENTED - {"ListBuckets", "CreateBucket"}
+    on_bucket = HANDLERS.keys() - {"ListBuckets", "CreateBucket"}
     named = {rule.action for name in on_bucket for rule in RULES[name]}
     assert named | set(actions.VERSIONED.values()) <= actions.ALL
 
@@ -210,7 +211,9 @@ async def test_a_website_honours_deny_private_and_the_block(w):
     await w.set_ownership("ObjectWriter")
     await w.call("PUT", "/bucket/hidden", body=b"x", headers={"x-amz-acl": "private"})
     await w.set_policy(deny("*", "s3:GetObject", "/b/*"))
-    context = SiteContext(w.names, w.context.objects, w.clock, w.context.entropy)
+    context = SiteContext(
+        w.names, w.context.objects, w.clock, w.context.entropy, has_layout=lambda: True
+    )
     site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):
@@ -229,15 +232,13 @@ async def test_a_website_honours_deny_private_and_the_block(w):
 
 
 async def test_older_nodes_only_allow_the_policies_that_they_enforce(w):
-    def refuse(feature):
-        raise NotAllowedHere
-
-    access, bucket = BucketAccess(w.buckets, w.names, refuse), w.names.resolve("bucket")
-    await access.set_policy(bucket, json.dumps({"Statement": allow("*", "s3:GetObject")}).encode())
+    w.buckets.features.level = 1
+    access, bucket = BucketConfig(w.buckets, w.names), w.names.resolve("bucket")
+    await access.set(bucket, POLICY, json.dumps({"Statement": allow("*", "s3:GetObject")}).encode())
     with pytest.raises(NotAllowedHere):
-        await access.set_policy(bucket, json.dumps({"Statement": deny("*", "s3:*")}).encode())
+        await access.set(bucket, POLICY, json.dumps({"Statement": deny("*", "s3:*")}).encode())
     with pytest.raises(NotAllowedHere):
-        await access.set_public_access_block(bucket, [])
+        await access.set(bucket, PUBLIC_ACCESS_BLOCK, [])
     assert (await w.visit("/a/1")).status == 200
 
 

@@ -17,6 +17,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.model.buckets import Permission
+from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import (
     OPERATIONS,
     Scope,
@@ -57,7 +58,7 @@ async def test_a_cell(m: Matrix, cell: Cell, caller: str) -> None:
     elif cell.header:
         # Writing is allowed; the source of a copy must be readable too.
         assert (answer.status, answer.code) == (403, "AccessDenied")
-    elif not cell.operation.implemented:
+    elif cell.operation.name not in HANDLERS:
         assert (answer.status, answer.code) == (501, "NotImplemented")
     else:
         assert answer.status not in (403, 501) and answer.status < 500

@@ -9,8 +9,8 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.errors import NotAllowedHere
-from garage_lite.core.model.access.settings import Ownership
-from garage_lite.core.store.access import BucketAccess
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import OWNERSHIP
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.store.share_links import ShareLink, ShareLinks, token_text
 from garage_lite.web.site.service import SiteContext, SiteService
@@ -79,15 +79,12 @@ async def test_switching_acls_on_again_republishes_nothing(w, off):
 
 
 async def test_acls_are_not_switched_on_again_while_an_older_node_would_republish(w):
-    def require_level_2(feature):
-        if feature.level > 2:
-            raise NotAllowedHere
-
-    access, bucket = BucketAccess(w.buckets, w.names, require_level_2), w.names.resolve("bucket")
-    for ownership in (Ownership.WRITER, Ownership.PREFERRED, None):
-        await access.set_ownership(bucket, ownership)
+    w.buckets.features.level = 2
+    access, bucket = BucketConfig(w.buckets, w.names), w.names.resolve("bucket")
+    for ownership in ("ObjectWriter", "BucketOwnerPreferred", None):
+        await access.set(bucket, OWNERSHIP, ownership)
     with pytest.raises(NotAllowedHere):
-        await access.set_ownership(bucket, Ownership.WRITER)
+        await access.set(bucket, OWNERSHIP, "ObjectWriter")
 
 
 @pytest_asyncio.fixture
@@ -98,7 +95,9 @@ async def visit(w):
     await w.call("PUT", "/bucket", "website=", body=body)
     for key in ("open/i", "closed/i", "closed/folder/i"):
         await w.call("PUT", f"/bucket/{key}", body=b"x", headers=TAGGED if "closed" in key else {})
-    context = SiteContext(w.names, w.context.objects, w.clock, w.context.entropy)
+    context = SiteContext(
+        w.names, w.context.objects, w.clock, w.context.entropy, has_layout=lambda: True
+    )
     site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):

@@ -1,7 +1,6 @@
 """Tests SSE-S3 and a bucket's default encryption over HTTP."""
 
 import itertools
-from dataclasses import replace
 from hashlib import md5
 
 import pytest
@@ -10,7 +9,6 @@ import pytest_asyncio
 from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.model.objects import Encryption
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
-from garage_lite.core.store.objects.sse_s3 import new_bucket_documents
 from tests.core.store.world import pattern
 from tests.web.s3.handlers.post_forms import send
 from tests.web.s3.handlers.sse_c import KEY, begin, complete, get, put_part, source_key
@@ -48,10 +46,6 @@ def mode_of(answer):
 
 def read_headers(mode):
     return KEY if mode == "sse-c" else {}
-
-
-def refuse(feature):
-    raise NotAllowedHere(f"{feature.title} needs an upgrade.")
 
 
 @pytest.mark.parametrize("size", [0, 20, 5000])
@@ -162,13 +156,11 @@ async def test_bad_headers_store_nothing(w):
 
 
 async def test_defaults_are_refused_until_every_node_supports_them(tmp_path):
-    async with S3World(tmp_path, wrap=lambda c: replace(c, require_feature=refuse)) as w:
+    async with S3World(tmp_path) as w:
+        w.buckets.features.level = 1
         await w.call("PUT", "/bucket")
         assert (await set_default(w)).code == "InvalidRequest"
         assert not w.names.resolve("bucket").documents.entries
-    assert new_bucket_documents(lambda _: None, refuse) == {}
-    with pytest.raises(NotAllowedHere):
-        new_bucket_documents(lambda _: True, refuse)
 
 
 async def test_each_object_has_its_own_key_in_fields_that_no_customer_key_matches(w):

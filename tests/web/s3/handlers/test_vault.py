@@ -18,6 +18,8 @@ from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.vault import VAULT_RULE, is_vault
 from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import MAX_RETENTION
 from garage_lite.core.store.catalog.bucket_rows import bucket_update
 from garage_lite.core.store.objects.lock import changes, vault
 from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
@@ -403,7 +405,7 @@ async def test_a_key_cannot_lock_for_longer_than_the_maximum(w):
     await w.set_default(None)
     assert await locking_requests(w, 20_000) == {200}
     upload = await begin(w, **{MODE: "COMPLIANCE", UNTIL: w.in_days(20_000)})
-    await w.buckets.set_max_retention(w.settings.id, 10)
+    await BucketConfig(w.buckets, w.names).set(w.settings, MAX_RETENTION, 10)
     assert await locking_requests(w, 10) == {200}
     assert await locking_requests(w, 10.1) == {403}
     body = complete_xml((1, await put_part(w, upload, 1, b"part")))
@@ -413,21 +415,21 @@ async def test_a_key_cannot_lock_for_longer_than_the_maximum(w):
     for period, status in (("<Days>11</Days>", 403), ("<Days>10</Days>", 200)):
         assert (await w.configure(f"<Mode>COMPLIANCE</Mode>{period}")).status == status
     with pytest.raises(InvalidRetentionPeriod):
-        await w.buckets.set_max_retention(w.settings.id, 9)
+        await BucketConfig(w.buckets, w.names).set(w.settings, MAX_RETENTION, 9)
 
 
 async def test_a_vault_is_limited_to_its_days_unless_the_owner_allows_more(w):
     await w.make()
     assert await locking_requests(w, DAYS + 1) == {403}
     assert (await w.configure("<Mode>COMPLIANCE</Mode><Years>50</Years>")).status == 403
-    await w.buckets.set_max_retention(w.settings.id, 10)
+    await BucketConfig(w.buckets, w.names).set(w.settings, MAX_RETENTION, 10)
     assert await locking_requests(w, DAYS + 1) == {200}
 
 
 @pytest.mark.parametrize("maximum", [None, 10])
 async def test_no_key_changes_the_terms_of_a_vault(w, maximum):
     await w.make("GOVERNANCE")
-    await w.buckets.set_max_retention(w.settings.id, maximum)
+    await BucketConfig(w.buckets, w.names).set(w.settings, MAX_RETENTION, maximum)
     assert (await w.call("DELETE", "/bucket", "lifecycle=")).status == 204
     before = w.settings.documents
     no_rule = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
@@ -465,7 +467,7 @@ async def test_under_a_maximum_only_an_owner_places_a_legal_hold(w):
     await w.buckets.allow(w.settings.id, writer.id, Permission.WRITE)
     await put_policy(w, {"Effect": "Allow", "Principal": {"AWS": writer.id}, "Action": "s3:*"})
     assert await w.hold("ON", key=writer) == 200
-    await w.buckets.set_max_retention(w.settings.id, 10)
+    await BucketConfig(w.buckets, w.names).set(w.settings, MAX_RETENTION, 10)
     held = await w.call("PUT", "/bucket/new", body=b"x", headers={LEGAL_HOLD: "ON"}, key=writer)
     assert (held.status, await w.hold("ON", key=writer)) == (403, 403)
     assert (await w.hold("OFF", key=writer), await w.hold("ON")) == (200, 200)

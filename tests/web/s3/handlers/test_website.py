@@ -10,7 +10,8 @@ import pytest_asyncio
 
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model.website import WebsiteDocument
-from garage_lite.web.s3.handlers.website import from_xml, to_xml
+from garage_lite.web.s3.documents.website import read, write
+from garage_lite.web.s3.protocol.config_xml import tree_xml
 from garage_lite.web.s3.protocol.xml import document, parse
 from tests.web.world import Answer, S3World
 
@@ -70,7 +71,7 @@ async def test_put_get_delete(w: S3World) -> None:
         ],
     }
     answer = await w.call("GET", "/bucket", "website=")
-    assert from_xml(answer.xml("WebsiteConfiguration")) == stored
+    assert read(answer.xml("WebsiteConfiguration")) == stored
     assert answer.body.count(b"<HttpRedirectCode>") == 1, "told back as it was sent"
     assert (await w.call("DELETE", "/bucket", "website=")).status == 204
     assert (await w.call("GET", "/bucket", "website=")).status == 404
@@ -91,8 +92,8 @@ async def test_put_get_delete(w: S3World) -> None:
     ],
 )
 def test_what_is_written_can_be_read(shown: WebsiteDocument) -> None:
-    xml = document("WebsiteConfiguration", to_xml(shown))
-    assert from_xml(parse(xml, "WebsiteConfiguration")) == shown
+    xml = document("WebsiteConfiguration", tree_xml(write(shown)))
+    assert read(parse(xml, "WebsiteConfiguration")) == shown
 
 
 async def test_defaults_are_garages(w: S3World) -> None:

@@ -7,9 +7,9 @@ import re
 import botocore.session
 import pytest
 
+from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
-    IMPLEMENTED,
     OPERATIONS,
     READ,
     ROUTES,
@@ -61,8 +61,8 @@ def test_every_operation_of_aws_is_named(name: str) -> None:
 
 
 def test_what_is_built_is_named() -> None:
-    assert set(OPERATIONS) >= IMPLEMENTED
-    assert set(OPERATIONS) >= READ | WRITE
+    assert set(OPERATIONS) >= HANDLERS.keys()
+    assert HANDLERS.keys() >= READ | WRITE
     assert len(OPERATIONS) == sum(len(place) for place in ROUTES.values())
 
 

@@ -1,11 +1,11 @@
-"""GetBucketWebsite, PutBucketWebsite and DeleteBucketWebsite, and the XML that they use."""
+"""A bucket's website configuration in S3's XML."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from garage_lite.core.limits import XML_BYTES_MAX
+from garage_lite.core.model.setting_json import without_none
 from garage_lite.core.model.website import (
     DEFAULT_CODE,
     DEFAULT_INDEX,
@@ -13,18 +13,23 @@ from garage_lite.core.model.website import (
     RedirectTo,
     RoutingRule,
     WebsiteDocument,
-    check,
 )
-from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.protocol.config_xml import discard_empty, discard_unknown, read_document
-from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.config_xml import (
+    Tree,
+    check_children,
+    discard_empty,
+    discard_unknown,
+)
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
-from garage_lite.web.s3.protocol.xml import Element, escape
+from garage_lite.web.s3.protocol.responses import malformed_xml
+from garage_lite.web.s3.protocol.xml import Element
 
 T = TypeVar("T")
 
+MISSING: Final = (
+    "NoSuchWebsiteConfiguration",
+    "The specified bucket does not have a website configuration",
+)
 _PARTS: Final = frozenset(
     ["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]
 )
@@ -39,71 +44,38 @@ _REDIRECT: Final = {
 """Maps the text elements of Redirect to their field names in the document."""
 
 
-async def get_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
-    document: WebsiteDocument | None = request.bucket.website.value
-    if document is None:
-        raise S3Error(
-            "NoSuchWebsiteConfiguration",
-            "The specified bucket does not have a website configuration",
-            ("BucketName", request.bucket_name or ""),
-        )
-    return xml_response("WebsiteConfiguration", to_xml(document))
-
-
-async def put_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
-    root = await read_document(request, "WebsiteConfiguration", XML_BYTES_MAX)
-    document = from_xml(root)
-    check(document)
-    await context.buckets.configure(request.bucket.id, {"website": document})
-    return HttpResponse()
-
-
-async def delete_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
-    await context.buckets.configure(request.bucket.id, {"website": None})
-    return HttpResponse(204)
-
-
-def to_xml(document: WebsiteDocument) -> str:
-    """Return the XML content of WebsiteConfiguration."""
-    every = document.get("redirect_all")
-    if every is not None:
-        inner = _text("HostName", every["host"]) + _text("Protocol", every.get("protocol"))
-        return f"<RedirectAllRequestsTo>{inner}</RedirectAllRequestsTo>"
-    error = document["error_document"]
-    shown = f"<IndexDocument>{_text('Suffix', document['index_document'])}</IndexDocument>"
-    if error is not None:
-        shown += f"<ErrorDocument>{_text('Key', error)}</ErrorDocument>"
-    rules = "".join(map(_rule_xml, document.get("rules", [])))
-    return f"{shown}<RoutingRules>{rules}</RoutingRules>" if rules else shown
-
-
-def _rule_xml(rule: RoutingRule) -> str:
-    error, redirect = rule.get("error"), rule["redirect"]
-    condition = _text("KeyPrefixEquals", rule.get("prefix"))
-    if error is not None:
-        condition += _text("HttpErrorCodeReturnedEquals", str(error))
-    if condition:
-        condition = f"<Condition>{condition}</Condition>"
-    code = None if redirect.get("unnamed_code") else str(redirect["code"])
-    target = (
-        _text("Protocol", redirect.get("protocol"))
-        + _text("HostName", redirect.get("host"))
-        + _text("ReplaceKeyPrefixWith", redirect.get("replace_prefix"))
-        + _text("ReplaceKeyWith", redirect.get("replace_key"))
-        + _text("HttpRedirectCode", code)
+def write(document: WebsiteDocument) -> Tree:
+    if (every := document.get("redirect_all")) is not None:
+        target = without_none(HostName=every["host"], Protocol=every.get("protocol"))
+        return {"RedirectAllRequestsTo": target}
+    error, rules = document["error_document"], list(map(_rule_tree, document.get("rules", [])))
+    return without_none(
+        IndexDocument={"Suffix": document["index_document"]},
+        ErrorDocument=None if error is None else {"Key": error},
+        RoutingRules={"RoutingRule": rules} if rules else None,
     )
-    return f"<RoutingRule>{condition}<Redirect>{target}</Redirect></RoutingRule>"
 
 
-def _text(name: str, text: str | None) -> str:
-    return "" if text is None else f"<{name}>{escape(text)}</{name}>"
+def _rule_tree(rule: RoutingRule) -> Tree:
+    redirect = rule["redirect"]
+    condition = without_none(
+        KeyPrefixEquals=rule.get("prefix"), HttpErrorCodeReturnedEquals=rule.get("error")
+    )
+    target = without_none(
+        Protocol=redirect.get("protocol"),
+        HostName=redirect.get("host"),
+        ReplaceKeyPrefixWith=redirect.get("replace_prefix"),
+        ReplaceKeyWith=redirect.get("replace_key"),
+        HttpRedirectCode=None if redirect.get("unnamed_code") else redirect["code"],
+    )
+    return without_none(Condition=condition or None, Redirect=target)
 
 
-def from_xml(root: Element) -> WebsiteDocument:
+def read(root: Element) -> WebsiteDocument:
     """Convert a WebsiteConfiguration to a document, which is not yet validated. Raises S3Error."""
     discard_unknown(root, _PARTS)
     discard_empty(root, _OPTIONAL)
-    _check_names(root, _PARTS)
+    check_children(root, _PARTS)
     every = _inner(root, "RedirectAllRequestsTo", _redirect_all)
     index = _inner(root, "IndexDocument", _only("Suffix"))
     error = _inner(root, "ErrorDocument", _only("Key"))
@@ -153,12 +125,12 @@ def _redirect_all(element: Element) -> RedirectAll:
 
 
 def _rules(element: Element) -> list[RoutingRule]:
-    _check_names(element, frozenset(["RoutingRule"]), once=False)
+    check_children(element, ["RoutingRule"], ["RoutingRule"])
     return [_rule(each) for each in element.children]
 
 
 def _rule(element: Element) -> RoutingRule:
-    _check_names(element, frozenset(["Condition", "Redirect"]))
+    check_children(element, frozenset(["Condition", "Redirect"]))
     redirect = _inner(element, "Redirect", _redirect)
     if redirect is None:
         raise malformed_xml()
@@ -196,18 +168,18 @@ def _code(text: str) -> int:
 def _only(name: str) -> Callable[[Element], str]:
     """Return a parser for an element whose only child is the text element `name`."""
 
-    def read(element: Element) -> str:
+    def read_text(element: Element) -> str:
         values = _values(element, frozenset([name]))
         if name not in values:
             raise malformed_xml()
         return values[name]
 
-    return read
+    return read_text
 
 
 def _values(element: Element, names: frozenset[str]) -> dict[str, str]:
     """Return the text of each child, by name."""
-    _check_names(element, names)
+    check_children(element, names)
     if any(child.children for child in element.children):
         raise malformed_xml()
     return {child.name: child.text for child in element.children}
@@ -216,10 +188,3 @@ def _values(element: Element, names: frozenset[str]) -> dict[str, str]:
 def _inner(element: Element, name: str, read: Callable[[Element], T]) -> T | None:
     child = element.child(name)
     return None if child is None else read(child)
-
-
-def _check_names(element: Element, names: frozenset[str], *, once: bool = True) -> None:
-    """Raise S3Error if a child is unknown or, with `once`, repeated."""
-    found = [child.name for child in element.children]
-    if not names.issuperset(found) or (once and len(set(found)) < len(found)):
-        raise malformed_xml()

@@ -1,4 +1,4 @@
-"""Lifecycle: the bucket's rules in S3's XML, and the headers that announce their effect.
+"""A bucket's lifecycle rules in S3's XML.
 
 Transitions are not supported. A rule that has one is rejected entirely, because applying only the
 rest of it would delete too much.
@@ -9,40 +9,29 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, TypeVar
 
-from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     LifecycleDocument,
     LifecycleRule,
-    VersionSummary,
     build_document,
-    expiry,
     read_date,
-    rules_for,
-    upload_expiry,
 )
-from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import document, from_attributes, from_document
-from garage_lite.web.http.response import HttpResponse
+from garage_lite.core.model.setting_json import lifecycle_rule_json
+from garage_lite.core.model.tags import document
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
     discard_empty,
     number,
-    read_body,
     text,
-    tree_xml,
 )
-from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.headers import http_date
-from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
-from garage_lite.web.s3.protocol.tags import read_tags, tag_trees
+from garage_lite.web.s3.protocol.responses import malformed_xml
+from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.xml import Element
 
 T = TypeVar("T")
 
-XML_BYTES_MAX: Final = 512 * 1024
+MISSING: Final = ("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist")
 _RULE: Final = frozenset(
     [
         "AbortIncompleteMultipartUpload",
@@ -61,36 +50,17 @@ _OPTIONAL: Final = _UNSUPPORTED | {
     *("ExpiredObjectDeleteMarker", "NoncurrentVersionExpiration", "Tag"),
 }
 """Elements that count as absent when they are empty."""
-_TRANSITION_MIN_SIZE_HEADER: Final = (
-    "x-amz-transition-default-minimum-object-size",
-    "all_storage_classes_128K",
-)
+HEADERS: Final = (("x-amz-transition-default-minimum-object-size", "all_storage_classes_128K"),)
 """S3's default. It is sent although transitions never happen, because Terraform waits for it."""
 
 
-async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
-    body = await read_body(request, XML_BYTES_MAX)
-    root = parse_body(body, "LifecycleConfiguration", "BucketLifecycleConfiguration")
+def write(document: LifecycleDocument) -> Tree:
+    return {"Rule": [lifecycle_rule_json(rule) for rule in document["rules"]]}
+
+
+def read(root: Element) -> LifecycleDocument:
     check_children(root, ["Rule", "ExpiryUpdatedAt"], ["Rule"])  # MinIO's exports have that time.
-    document = document_of(root.all("Rule"))
-    await context.buckets.configure(request.bucket.id, {"lifecycle": document})
-    return HttpResponse(headers=[_TRANSITION_MIN_SIZE_HEADER])
-
-
-async def get_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
-    document: LifecycleDocument | None = request.bucket.lifecycle.value
-    if document is None:
-        raise S3Error("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist")
-    rules = tree_xml({"Rule": rule_trees(document)})
-    return xml_response("LifecycleConfiguration", rules, _TRANSITION_MIN_SIZE_HEADER)
-
-
-async def delete_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
-    await context.buckets.configure(request.bucket.id, {"lifecycle": None})
-    return HttpResponse(204)
-
-
-# --- parsing
+    return document_of(root.all("Rule"))
 
 
 def document_of(elements: Iterable[Element]) -> LifecycleDocument:
@@ -208,76 +178,3 @@ def _required(value: T | None) -> T:
     if value is None:
         raise malformed_xml()
     return value
-
-
-# --- output
-
-
-def rule_trees(document: LifecycleDocument) -> list[Tree]:
-    """Return the rules as trees, for output as XML or JSON."""
-    return [_rule_tree(rule) for rule in document["rules"]]
-
-
-def _rule_tree(rule: LifecycleRule) -> Tree:
-    tree: Tree = {"ID": rule["id"], "Status": "Enabled" if rule["enabled"] else "Disabled"}
-    criteria: Tree = {
-        name: rule[field]  # type: ignore[literal-required]
-        for name, field in (
-            ("ObjectSizeGreaterThan", "larger_than"),
-            ("ObjectSizeLessThan", "smaller_than"),
-            ("Prefix", "prefix"),
-        )
-        if field in rule
-    }
-    tags = tag_trees(from_document(rule.get("tags")))
-    if tags:
-        criteria["Tag"] = tags
-    if rule.get("old_form"):
-        tree["Prefix"] = rule["prefix"]
-    else:
-        tree["Filter"] = {"And": criteria} if len(criteria) > 1 or len(tags) > 1 else criteria
-    if "days" in rule:
-        tree["Expiration"] = {"Days": rule["days"]}
-    elif "date" in rule:
-        tree["Expiration"] = {"Date": f"{rule['date']}T00:00:00.000Z"}
-    if "expired_marker" in rule:
-        tree.setdefault("Expiration", {})["ExpiredObjectDeleteMarker"] = rule["expired_marker"]
-    if "noncurrent_days" in rule:
-        tree["NoncurrentVersionExpiration"] = {"NoncurrentDays": rule["noncurrent_days"]}
-        if "newer_noncurrent" in rule:
-            tree["NoncurrentVersionExpiration"]["NewerNoncurrentVersions"] = rule[
-                "newer_noncurrent"
-            ]
-    if "abort_days" in rule:
-        tree["AbortIncompleteMultipartUpload"] = {"DaysAfterInitiation": rule["abort_days"]}
-    return tree
-
-
-def expiration_headers(
-    context: S3Context, bucket: Bucket, key: bytes, version: ObjectVersion
-) -> list[tuple[str, str]]:
-    """Return the x-amz-expiration header of a current version, if a rule applies to it."""
-    document: LifecycleDocument | None = bucket.lifecycle.value
-    if document is None:
-        return []
-    tags = from_attributes(version.attributes)
-    seen = VersionSummary(version.size, version.mtime_ms, False, tags)
-    due = expiry(rules_for(document, key), seen, context.calendar)
-    if due is None:
-        return []
-    rule_id = due.rule_id.replace("\\", "\\\\").replace('"', '\\"')
-    when = http_date(due.at_ms // 1000)
-    return [("x-amz-expiration", f'expiry-date="{when}", rule-id="{rule_id}"')]
-
-
-def abort_headers(
-    context: S3Context, bucket: Bucket, key: bytes, started_ms: int
-) -> list[tuple[str, str]]:
-    """Return x-amz-abort-date and x-amz-abort-rule-id, if a rule will abort the upload."""
-    due = upload_expiry(rules_for(bucket.lifecycle.value, key), started_ms, context.calendar)
-    if due is None:
-        return []
-    return [
-        ("x-amz-abort-date", http_date(due.at_ms // 1000)),
-        ("x-amz-abort-rule-id", due.rule_id),
-    ]

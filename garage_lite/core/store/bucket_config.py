@@ -1,16 +1,12 @@
-"""Changes a bucket's policy, public access block and object ownership.
-
-The S3 API, the Admin API and the presets all go through this module.
-"""
+"""Validates and changes a bucket's settings, for the S3 API, the Admin API and import."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Final
 
 from garage_lite.core.errors import AccessDenied, AclConflict, MalformedPolicy, NotAllowedHere
-from garage_lite.core.model.access.conditions import LOCK_KEYS
 from garage_lite.core.model.access.exposure import (
     PublicRoute,
     public_routes,
@@ -22,8 +18,6 @@ from garage_lite.core.model.access.parser import parse_policy, policy_text
 from garage_lite.core.model.access.presets import stored_text
 from garage_lite.core.model.access.settings import (
     ACL_GENERATION,
-    OWNERSHIP,
-    PUBLIC_ACCESS_BLOCK,
     Block,
     Ownership,
     blocks,
@@ -31,9 +25,19 @@ from garage_lite.core.model.access.settings import (
     policy_document,
     policy_of,
 )
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.notifications.rules import TARGETS, check_rules
+from garage_lite.core.model.object_lock.configuration import retention_in
 from garage_lite.core.model.policy import PolicyDocument
-from garage_lite.core.store.buckets import Buckets, Setting
+from garage_lite.core.store.bucket_settings import (
+    NOTIFICATIONS,
+    OBJECT_LOCK,
+    OWNERSHIP,
+    POLICY,
+    VERSIONING,
+    BucketSetting,
+)
+from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.wire.features import Feature
 
@@ -41,24 +45,38 @@ _BY_POLICY: Final = frozenset([PublicRoute.POLICY, PublicRoute.NETWORK])
 
 
 @dataclass(frozen=True, slots=True)
-class BucketAccess:
+class BucketConfig:
     """Each method raises NotAllowedHere if some node could not enforce the new setting."""
 
     buckets: Buckets
     catalog: CatalogCache
-    require_feature: Callable[[Feature], None]
 
-    async def set_policy(self, bucket: Bucket, body: bytes | None) -> None:
-        """Validate and store a policy, or remove it if `body` is None.
+    async def set(
+        self, bucket: Bucket, setting: BucketSetting, value: Any, *, based_on: Bucket | None = None
+    ) -> None:
+        """Validate and store a value as `BucketSetting.value` returns it. None removes it.
 
-        Raises MalformedPolicy, or AccessDenied if the public access block forbids the policy.
+        Raises the CallerError of the setting's validation, and those of `Buckets.configure`.
         """
-        document = None if body is None else await self.check_policy(bucket, body)
-        await self.buckets.configure(bucket.id, {"policy": document})
+        setting.checked(value)
+        if setting is VERSIONING:
+            return await self.buckets.set_versioning(bucket.id, Versioning(value))
+        if setting is OBJECT_LOCK:
+            return await self.buckets.set_object_lock(bucket.id, retention_in(value))
+        stored = {setting.name: value}
+        if setting is POLICY and value is not None:
+            stored[POLICY.name] = await self._policy_document(bucket, value)
+        elif setting is OWNERSHIP:
+            stored |= self._acl_generation(self.catalog.bucket_by_id(bucket.id), value)
+        elif setting is NOTIFICATIONS and value is not None:
+            self.buckets.require_features(setting.name, value)  # Without them, no target exists.
+            await self.catalog.fetch_latest()
+            check_rules(value["rules"], self.catalog.setting(TARGETS) or {})
+        await self.buckets.configure(bucket.id, stored, based_on=based_on)
 
-    async def check_policy(self, bucket: Bucket, body: bytes) -> PolicyDocument:
-        """Validate a policy as `set_policy` does, and return its stored form."""
-        text = policy_text(body)
+    async def _policy_document(self, bucket: Bucket, given: str | bytes) -> PolicyDocument:
+        """Raises MalformedPolicy, or AccessDenied if the public access block forbids the policy."""
+        text = policy_text(given.encode() if isinstance(given, str) else given)
         names = [name for name, _ in bucket.aliases.items()]
         names += [name.partition(":")[2] for name, _ in bucket.local_aliases.items()]
         # A policy that is read, edited and stored again may name deleted keys and former aliases.
@@ -68,15 +86,13 @@ class BucketAccess:
         )
         known = {key_id for each in old for key_id in each.key_ids}
         await self._check_keys({key for each in policy.statements for key in each.key_ids} - known)
-        if any(test.key in LOCK_KEYS for each in policy.statements for test in each.conditions):
-            self.require_feature(Feature.LOCK_LIMITS)
+        document = policy_document(text, policy)
+        if Feature.LOCK_LIMITS in POLICY.needs(document):  # This is reported before the block.
+            self.buckets.require_features(POLICY.name, document)
         if policy.is_public and blocks(bucket, Block.NEW_POLICY):
             raise AccessDenied(
                 "Access Denied. The policy is public, and the bucket has BlockPublicPolicy set."
             )
-        document = policy_document(text, policy)
-        if "keys" in document:
-            self.require_feature(Feature.ACCESS_CONTROL)
         return document
 
     async def _check_keys(self, key_ids: Collection[str]) -> None:
@@ -98,7 +114,9 @@ class BucketAccess:
             raise NotAllowedHere("The bucket has a public access block. Remove that first.")
         name = next((name for name, _ in bucket.aliases.items()), "*")
         document = edited_policy(with_public_read(stored_text(bucket), name))
-        await self.buckets.configure(bucket.id, {"policy": document}, based_on=bucket)
+        await self.buckets.configure(
+            bucket.id, {"policy": document}, based_on=bucket, edited_from=bucket
+        )
 
     async def make_private(self, bucket: Bucket) -> None:
         """Close every route except share links, even if the public access block suspends it.
@@ -108,7 +126,7 @@ class BucketAccess:
         concurrently.
         """
         routes, text = unblocked_routes(bucket, has_links=False), stored_text(bucket)
-        settings: dict[Setting, Any] = {}
+        settings: dict[str, Any] = {}
         if text is not None and not _BY_POLICY.isdisjoint(routes):
             try:
                 settings["policy"] = edited_policy(without_public_read(text))
@@ -121,37 +139,23 @@ class BucketAccess:
         if PublicRoute.WEBSITE in routes:
             settings["website"] = None
         if settings:
-            await self.buckets.configure(bucket.id, settings, based_on=bucket)
+            await self.buckets.configure(bucket.id, settings, based_on=bucket, edited_from=bucket)
         if PublicRoute.OBJECT_ACLS in routes:
-            await self.set_ownership(bucket, None)
+            await self.set(bucket, OWNERSHIP, None)
 
-    async def set_public_access_block(
-        self, bucket: Bucket, settings: Collection[Block] | None
-    ) -> None:
-        """Store the settings that are on, or remove the block if `settings` is None."""
-        document = None
-        if settings is not None:
-            self.require_feature(Feature.ACCESS_CONTROL)
-            document = sorted(setting.value for setting in settings)
-        await self.buckets.set_documents(bucket.id, {PUBLIC_ACCESS_BLOCK: document})
-
-    async def set_ownership(self, bucket: Bucket, ownership: Ownership | None) -> None:
-        """Store or remove the object ownership. Raises AclConflict.
+    @staticmethod
+    def _acl_generation(bucket: Bucket, ownership: str | None) -> dict[str, int]:
+        """Return what to store with a new object ownership. Raises AclConflict.
 
         Switching ACLs on again ends the public ACLs of all earlier uploads.
         """
-        bucket = self.catalog.bucket_by_id(bucket.id)
-        if ownership is Ownership.ENFORCED and bucket.acl.value is not None:
+        if ownership == Ownership.ENFORCED and bucket.acl.value is not None:
             raise AclConflict
-        documents: dict[str, Any] = {OWNERSHIP: ownership and ownership.value}
-        if ownership is not None:
-            self.require_feature(Feature.ACCESS_CONTROL)
-        before = bucket.documents.entries.get(OWNERSHIP)
-        if ownership not in (None, Ownership.ENFORCED) and before and not has_object_acls(bucket):
-            self.require_feature(Feature.ACL_GENERATIONS)
-            # Nodes that do this at the same time choose the same value.
-            documents[ACL_GENERATION] = before.timestamp_us
-        await self.buckets.set_documents(bucket.id, documents)
+        before = bucket.documents.entries.get(OWNERSHIP.name)
+        if ownership in (None, Ownership.ENFORCED) or not before or has_object_acls(bucket):
+            return {}
+        # Nodes that do this at the same time choose the same value.
+        return {ACL_GENERATION: before.timestamp_us}
 
 
 def edited_policy(text: str | None) -> PolicyDocument | None:

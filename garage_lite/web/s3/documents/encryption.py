@@ -1,4 +1,4 @@
-"""GetBucketEncryption, PutBucketEncryption and DeleteBucketEncryption.
+"""A bucket's default encryption in S3's XML.
 
 The store applies the default (`core/store/objects/sse_s3.py`), so it covers every way to upload.
 """
@@ -7,52 +7,31 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.core.store.objects.sse_s3 import ALGORITHM, DOCUMENT, default_document
-from garage_lite.core.wire.features import Feature
-from garage_lite.web.http.response import HttpResponse
+from garage_lite.core.store.objects.sse_s3 import ALGORITHM, default_document
 from garage_lite.web.s3.protocol.config_xml import (
+    Tree,
     check_children,
-    read_document,
     text,
     texts,
-    tree_xml,
 )
-from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import KMS_ALGORITHMS, kms_not_implemented
-from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
+from garage_lite.web.s3.protocol.responses import malformed_xml
 from garage_lite.web.s3.protocol.xml import Element
 
-_ROOT: Final = "ServerSideEncryptionConfiguration"
+MISSING: Final = (
+    "ServerSideEncryptionConfigurationNotFoundError",
+    "The server side encryption configuration was not found",
+)
 _DEFAULT: Final = "ApplyServerSideEncryptionByDefault"
-_BYTES_MAX: Final = 16 * 1024
 
 
-async def get_bucket_encryption(context: S3Context, request: S3Request) -> HttpResponse:
-    stored = request.bucket.documents.get(DOCUMENT)
-    if stored is None:
-        raise S3Error(
-            "ServerSideEncryptionConfigurationNotFoundError",
-            "The server side encryption configuration was not found",
-        )
+def write(stored: dict[str, Any]) -> Tree:
     rule = {_DEFAULT: {"SSEAlgorithm": ALGORITHM}, "BucketKeyEnabled": stored["bucketKey"]}
-    return xml_response(_ROOT, tree_xml({"Rule": rule}))
+    return {"Rule": rule}
 
 
-async def put_bucket_encryption(context: S3Context, request: S3Request) -> HttpResponse:
-    document = parse_default(await read_document(request, _ROOT, _BYTES_MAX))
-    context.require_feature(Feature.ENCRYPTION)
-    await context.buckets.set_documents(request.bucket.id, {DOCUMENT: document})
-    return HttpResponse()
-
-
-async def delete_bucket_encryption(context: S3Context, request: S3Request) -> HttpResponse:
-    await context.buckets.set_documents(request.bucket.id, {DOCUMENT: None})
-    return HttpResponse(204)
-
-
-def parse_default(root: Element) -> dict[str, Any]:
+def read(root: Element) -> dict[str, Any]:
     """Return the document to store. Raises MalformedXML, InvalidArgument or NotImplemented."""
     check_children(root, ["Rule"])
     rule = root.child("Rule")

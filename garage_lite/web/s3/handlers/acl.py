@@ -25,7 +25,6 @@ from garage_lite.core.model.access.settings import (
 )
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.policy import PUBLIC_READ
-from garage_lite.core.wire.features import Feature
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import read_body, text
@@ -124,8 +123,6 @@ async def put_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse
     canned = _STORED_AS.get(canned or "", canned)
     if canned != PRIVATE and canned not in _GROUPS:
         raise _unsupported()
-    if canned == AUTHENTICATED_READ:
-        context.require_feature(Feature.ACCESS_CONTROL)
     acl = None if canned == PRIVATE else canned
     await context.buckets.configure(request.bucket.id, {"acl": acl})
     return HttpResponse()

@@ -1,0 +1,235 @@
+"""The table of bucket settings: where each is stored, its validation, features and JSON form.
+
+The store, the Admin API, export and import iterate over `SETTINGS`. S3's XML for them is in
+web/s3/documents/table.py. A backup copies bucket rows whole. This module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from typing import Any, Final
+
+from garage_lite.core.codec import canonical
+from garage_lite.core.crdt import Lww
+from garage_lite.core.model import cors, lifecycle, setting_json, tags, vault, website
+from garage_lite.core.model.access import settings as access
+from garage_lite.core.model.access.conditions import LOCK_KEYS
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.notifications import rules as notifications
+from garage_lite.core.model.object_lock import configuration as lock
+from garage_lite.core.model.policy import PolicyDocument
+from garage_lite.core.store.objects import sse_s3
+from garage_lite.core.wire.features import Feature
+
+Needs = Callable[[Any], Sequence[Feature]]
+
+
+class AdminUse(Enum):
+    """What the Admin API does with a setting's JSON form."""
+
+    NONE = auto()
+    """Nothing. It has other members or operations for the setting, or none."""
+    SHOW = auto()
+    """GetBucketInfo shows it unless it is null."""
+    UPDATE = auto()
+    """UpdateBucket also changes it."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class BucketSetting:
+    """One setting. Its value is None while it is not set."""
+
+    name: str
+    """The field of `Bucket`, or else the entry of `Bucket.documents`."""
+    title: str
+    """The name for users. An import's record stores it, so it never changes."""
+    needs: Needs
+    """Returns the features that every node must support before this is stored."""
+    check: Callable[[Any], object] | None
+    """Raises a CallerError for an invalid value. None if the readers can produce no invalid value,
+    or if the check needs the catalog (`BucketConfig.set`)."""
+    json_name: str
+    admin: AdminUse
+    to_json: Callable[[Any], Any] = lambda value: value
+    """Also called with None."""
+    from_stored: Callable[[Any], Any] = lambda stored: stored
+
+    def register(self, bucket: Bucket) -> Lww[Any]:
+        """Return the value, and the time of its last change."""
+        stored = stored_register(bucket, self.name)
+        return Lww(stored.timestamp_us, self.from_stored(stored.value))
+
+    def value(self, bucket: Bucket) -> Any:
+        return self.register(bucket).value
+
+    def checked(self, value: Any) -> Any:
+        if value is not None and self.check is not None:
+            self.check(value)
+        return value
+
+    def json(self, bucket: Bucket) -> Any:
+        return self.to_json(self.value(bucket))
+
+
+def _always(*features: Feature) -> Needs:
+    return lambda stored: features
+
+
+def _policy_needs(document: PolicyDocument) -> list[Feature]:
+    statements = access.compiled(document["text"]).statements
+    limits_locks = any(test.key in LOCK_KEYS for each in statements for test in each.conditions)
+    needed = [Feature.LOCK_LIMITS] if limits_locks else []
+    return [*needed, Feature.ACCESS_CONTROL] if "keys" in document else needed
+
+
+VERSIONING: Final = BucketSetting(
+    name="versioning",
+    title="versioning",
+    needs=_always(),
+    check=None,
+    json_name="versioning",
+    admin=AdminUse.NONE,
+    to_json=lambda state: Versioning(state or 0).name.lower(),
+    from_stored=lambda state: int(state) or None,
+)
+ENCRYPTION: Final = BucketSetting(
+    name=sse_s3.DOCUMENT,
+    title="default encryption",
+    needs=_always(Feature.ENCRYPTION),
+    check=None,
+    json_name="encryption",
+    admin=AdminUse.SHOW,
+    to_json=lambda document: document and sse_s3.ALGORITHM,
+)
+WEBSITE: Final = BucketSetting(
+    name="website",
+    title="website",
+    needs=_always(),
+    check=website.check,
+    json_name="websiteConfig",
+    admin=AdminUse.UPDATE,
+    to_json=lambda document: document and setting_json.website_json(document),
+)
+QUOTAS: Final = BucketSetting(
+    name="quotas",
+    title="quotas",
+    needs=_always(),
+    check=None,
+    json_name="quotas",
+    admin=AdminUse.UPDATE,
+    to_json=lambda pair: dict(zip(("maxSize", "maxObjects"), pair or (None, None), strict=True)),
+)
+CORS: Final = BucketSetting(
+    name="cors",
+    title="CORS rules",
+    needs=_always(),
+    check=cors.check,
+    json_name="corsRules",
+    admin=AdminUse.UPDATE,
+    to_json=lambda document: document and setting_json.cors_json(document),
+)
+LIFECYCLE: Final = BucketSetting(
+    name="lifecycle",
+    title="lifecycle rules",
+    needs=_always(),
+    check=lambda document: lifecycle.build_document(document["rules"]),
+    json_name="lifecycleRules",
+    admin=AdminUse.UPDATE,
+    to_json=lambda document: document and setting_json.lifecycle_json(document),
+)
+TAGS: Final = BucketSetting(
+    name="tags",
+    title="bucket tags",
+    needs=_always(),
+    check=lambda pairs: tags.checked(tags.from_document(pairs), tags.BUCKET_TAGS_MAX),
+    json_name="tags",
+    admin=AdminUse.NONE,
+    to_json=lambda pairs: dict(pairs or ()),
+    from_stored=lambda pairs: pairs or None,
+)
+POLICY: Final = BucketSetting(
+    name="policy",
+    title="bucket policy",
+    needs=_policy_needs,
+    check=None,
+    json_name="policy",
+    admin=AdminUse.NONE,
+    from_stored=lambda document: document and document["text"],
+)
+ACL: Final = BucketSetting(
+    name="acl",
+    title="bucket ACL",
+    needs=lambda acl: [Feature.ACCESS_CONTROL] if acl == access.AUTHENTICATED_READ else [],
+    check=None,
+    json_name="acl",
+    admin=AdminUse.NONE,
+)
+PUBLIC_ACCESS_BLOCK: Final = BucketSetting(
+    name=access.PUBLIC_ACCESS_BLOCK,
+    title="public access block",
+    needs=_always(Feature.ACCESS_CONTROL),
+    check=None,
+    json_name="publicAccessBlock",
+    admin=AdminUse.SHOW,
+)
+OWNERSHIP: Final = BucketSetting(
+    name=access.OWNERSHIP,
+    title="object ownership",
+    needs=_always(Feature.ACCESS_CONTROL),
+    check=None,
+    json_name="objectOwnership",
+    admin=AdminUse.SHOW,
+)
+OBJECT_LOCK: Final = BucketSetting(
+    name=lock.DOCUMENT,
+    title="Object Lock",
+    needs=_always(Feature.OBJECT_LOCK),
+    check=lock.retention_in,
+    json_name="objectLock",
+    admin=AdminUse.NONE,
+)
+MAX_RETENTION: Final = BucketSetting(
+    name=vault.MAX_RETENTION,
+    title="maximum retention",
+    needs=_always(Feature.LOCK_LIMITS),
+    check=vault.check_max_days,
+    json_name="maxRetentionDays",
+    admin=AdminUse.SHOW,
+)
+NOTIFICATIONS: Final = BucketSetting(
+    name=notifications.DOCUMENT,
+    title="notifications",
+    needs=_always(Feature.NOTIFICATIONS),
+    check=None,
+    json_name="notificationRules",
+    admin=AdminUse.NONE,
+    to_json=lambda document: setting_json.notifications_json(document["rules"] if document else ()),
+)
+
+SETTINGS: Final = [each for each in list(globals().values()) if isinstance(each, BucketSetting)]
+"""Every setting above, in that order."""
+
+IMPORT_RECORD: Final = "import"
+NEEDS: Final[dict[str, Needs]] = {setting.name: setting.needs for setting in SETTINGS} | {
+    access.ACL_GENERATION: _always(Feature.ACL_GENERATIONS),
+    IMPORT_RECORD: _always(Feature.ACCESS_CONTROL),
+    vault.IS_VAULT: _always(Feature.OBJECT_LOCK),
+    vault.FORMER_PERIODS: _always(Feature.OBJECT_LOCK),
+}
+"""All that may be stored, by name: the settings, and the records that the node keeps about them."""
+
+
+def stored_register(bucket: Bucket, name: str) -> Lww[Any]:
+    register: Lww[Any] | None = getattr(bucket, name, None) or bucket.documents.entries.get(name)
+    return register or Lww(0, None)
+
+
+def with_stored(bucket: Bucket, name: str, stored: Any, stamp: int) -> Bucket:
+    """Return the bucket with a field or a document changed."""
+    if hasattr(bucket, name):
+        return replace(bucket, **{name: getattr(bucket, name).set(stored, stamp)})
+    if stored is None and not bucket.documents.entries:
+        return bucket  # Older nodes could not read the row even with a removed document.
+    return replace(bucket, documents=bucket.documents.set(name, canonical(stored), stamp))
