@@ -37,7 +37,7 @@ class PageRequest:
     accept_encoding: str | None
     header: Callable[[str], str | None]
     """Looks up the request's conditional and range headers."""
-    may_read: ReadCheck | None = None
+    may_read: ReadCheck | None
 
 
 async def has_readable_object(

@@ -29,7 +29,7 @@ from garage_lite.core.table.specs import SYNCED_TABLES, TableGroup
 class CatalogCache:
     """The cached catalog. Every lookup is synchronous and costs a few dictionary accesses."""
 
-    def __init__(self, settings: SettingsLease | None = None) -> None:
+    def __init__(self, settings: SettingsLease | None) -> None:
         """If `settings` is None, there is no lease and the rows passed to `refresh` are the whole
         catalog."""
         self._lease = settings

@@ -51,7 +51,7 @@ ROWS = [
 
 
 def told(*rows: Update) -> CatalogCache:
-    catalog = CatalogCache()
+    catalog = CatalogCache(None)
     for row in rows:
         catalog.refresh(*row)
     return catalog

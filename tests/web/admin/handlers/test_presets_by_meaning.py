@@ -9,7 +9,7 @@ import pytest
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.settings import permits
-from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.operations import call_authorized
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.web.admin.handlers.presets import OWN, policy, presets, put_policy, target
 
@@ -143,7 +143,9 @@ async def test_create_vault_alone_changes_no_existing_vault(lone):
         raise AdminError("AccessDenied", operation)
 
     async def create(**members):
-        return await call(lone.context, "CreateVault", {"globalAlias": "photos", **members}, refuse)
+        return await call_authorized(
+            lone.context, "CreateVault", {"globalAlias": "photos", **members}, refuse
+        )
 
     made = await create(days=9)
     assert (await create(days=9))["bucket"] == made["bucket"]
