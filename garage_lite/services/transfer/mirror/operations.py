@@ -134,11 +134,8 @@ def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
 
 
 def _status(context: AdminContext, mirror: Mirror) -> dict[str, Any]:
-    record, settings, now_ms = (
-        mirror.record,
-        mirror.record.settings,
-        context.clock.now_ms(),
-    )
+    record, settings = mirror.record, mirror.record.settings
+    now_ms = context.clock.now_ms()
     next_ms = record.next_run_ms(now_ms)
     return {
         "name": settings.name,

@@ -27,7 +27,6 @@ know how a request arrived.
     object_lock       a bucket's Object Lock and maximum retention
     presets           vaults, and keys that are limited to a prefix
     versioning        versioning, the space of old versions, and emptying a bucket
-    cursors           positions in a listing of versions, as text
     objects           inspection of one object
     access_keys       S3 access keys
     tokens            admin tokens

@@ -332,7 +332,7 @@ def _zone_redundancy(fields: AdminFields) -> ZoneRedundancy:
 
 def _role_change(change: Any) -> tuple[NodeId, NodeRole | None]:
     fields = AdminFields(change, "a role change")
-    node = node_id(fields.text("id"))
+    node = node_id(fields.text("id"), "Invalid node identifier")
     if fields.has("remove"):
         remove = fields.flag("remove")
         fields.end()
@@ -346,12 +346,12 @@ def _role_change(change: Any) -> tuple[NodeId, NodeRole | None]:
     return node, NodeRole(zone, capacity, tags)
 
 
-def node_id(text: str) -> NodeId:
-    """Parse a full node id. Raises AdminError."""
+def node_id(text: str, refusal: str) -> NodeId:
+    """Parse a full node id. A prefix is not accepted, because it could match any key."""
     try:
         node = bytes.fromhex(text)
     except ValueError:
         node = b""
     if len(node) != NODE_ID_BYTES:
-        raise bad_request("Invalid node identifier")
+        raise bad_request(refusal)
     return NodeId(node)

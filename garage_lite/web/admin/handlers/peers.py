@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.model.settings import CLUSTER
 from garage_lite.core.net.mesh.admission import OpenInvitation
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import parse_peer
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
+from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
@@ -22,6 +22,7 @@ from garage_lite.web.admin.protocol.operation import Body, changes, reads
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
 INVITATION_SECONDS: Final = 24 * 3600
+_NOT_AN_ID: Final = "a node id must be 64 hexadecimal digits"
 
 
 @changes("ConnectClusterNodes", body=Body.LIST, password=False, refresh=False)
@@ -96,7 +97,7 @@ def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
 @changes("AdmitClusterNode", password=False, refresh=False, audit_id="node")
 async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     """Admit a node by its public key, even if it was removed earlier."""
-    node = _node(fields.text("id"))
+    node = node_id(fields.text("id"), _NOT_AN_ID)
     fields.end()
     await context.require_mesh().admission.admit(node)
 
@@ -104,17 +105,6 @@ async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
 @changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
 async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
     """Ban a node's key from the cluster until it is admitted again."""
-    node = _node(fields.text("id"))
+    node = node_id(fields.text("id"), _NOT_AN_ID)
     fields.end()
     await context.require_mesh().admission.remove(node)
-
-
-def _node(text: str) -> NodeId:
-    """Parse a full node id. A prefix is not accepted, because it could match any key."""
-    try:
-        node = bytes.fromhex(text)
-    except ValueError:
-        node = b""
-    if len(node) != NODE_ID_BYTES:
-        raise bad_request("a node id must be 64 hexadecimal digits")
-    return NodeId(node)

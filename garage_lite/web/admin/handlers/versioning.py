@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
+from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
+from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Phase
-from garage_lite.core.store.versions.scan import measure
+from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.handlers.bucket_access import read_enabled
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
-from garage_lite.web.admin.handlers.cursors import format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 EMPTYING_STEPS_MAX: Final = 40
 EMPTYING_US: Final = 2_000_000
 """A request begins no further step after this time, so that its client can show progress."""
+_POSITION: Final = (
+    rf"\.((?:[0-9a-f]{{2}}){{0,{KEY_BYTES_MAX}}})\.([0-9a-f]{{{2 * TIMESTAMP_BYTES}}})?"
+)
 
 
 @changes("SetBucketVersioning", password=False)
@@ -78,3 +85,20 @@ async def empty_bucket(context: StoreContext, fields: AdminFields) -> Any:
         "next": at and format_cursor(at.marker, at.phase),
         "empty": is_empty,
     }
+
+
+def format_cursor(marker: VersionListMarker, state: object = "") -> str:
+    """Return the text by which a client continues a scan of versions on any node:
+    `STATE.KEY.VERSION`, with the key in hexadecimal."""
+    return f"{state}.{marker.key.hex()}.{marker.version_id or ''}"
+
+
+def parse_cursor(text: str | None, states: str = "") -> tuple[VersionListMarker, str]:
+    """Return the position and the state, which must match the pattern `states`. Without a text,
+    return the start and an empty state. Raises AdminError."""
+    if not text:
+        return START, ""
+    match = re.fullmatch(f"({states}){_POSITION}", text)
+    if match is None:
+        raise bad_request("`after` must be the value of `next` in the previous response.")
+    return VersionListMarker(bytes.fromhex(match[2]), match[3]), match[1]

@@ -14,7 +14,7 @@ from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.versions.recovery import copy_to_current, undelete
 from garage_lite.core.store.versions.scan import DeletedPosition, find_deleted, page_after
-from garage_lite.web.admin.handlers.cursors import format_cursor, parse_cursor
+from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     key_from,
