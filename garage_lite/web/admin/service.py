@@ -269,7 +269,8 @@ def requested_operation(request: web.BaseRequest) -> str | None:
     version, _, name = request.path.removeprefix("/").partition("/")
     if version not in ("v0", "v1"):
         return name if version == "v2" else None
-    old = find_legacy_path(int(version[1]), request.method, name, set(request.rel_url.query))
+    # Version 0 has the same paths. One that it no longer serves is protected all the same.
+    old = find_legacy_path(1, request.method, name, set(request.rel_url.query))
     return None if old is None else old.operation
 
 
