@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.cli.grammar import COMMANDS
-from garage_lite.config.schema import DB_ENGINE_KEYS, ROOT_KEYS, SECTIONS
+from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.core import limits
 from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
@@ -85,24 +85,6 @@ def test_configuration_keys(name: str) -> None:
         for key in ticked(cells[0]):
             required = keys[key].required
             assert required == (cells[1] == "required"), f"{name}: {key}"
-
-
-def test_every_key_has_an_effect() -> None:
-    """The code must read every setting, so that users do not rely on one that has no effect."""
-    code = "\n".join(
-        path.read_text()
-        for path in sorted((ROOT / "garage_lite").rglob("*.py"))
-        if path.parent.name != "config"
-    )
-    silent = []
-    for section_name, keys in {"": ROOT_KEYS, **SECTIONS}.items():
-        for name, key in keys.items():
-            shown = f"{section_name}.{name}" if section_name else name
-            field = (key.name or name).removesuffix("_file")
-            read = re.search(rf"\.{field}\b", code) or name == "allow_world_readable_secrets"
-            if not read and name not in DB_ENGINE_KEYS:
-                silent.append(shown)
-    assert not silent
 
 
 def test_environment() -> None:

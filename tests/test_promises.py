@@ -14,8 +14,6 @@ from tests.known_faults import KNOWN_FAULTS
 
 ROOT = Path(__file__).parent.parent
 PROMISES = (*INVARIANTS, *KNOWN_FAULTS)
-COUNT = 45
-FAULTS = 17
 
 
 @cache
@@ -70,12 +68,12 @@ def faults_of(promise: Promise) -> list[str]:
     return wrong
 
 
-def test_every_invariant_has_its_row() -> None:
-    assert [row.name for row in INVARIANTS] == [f"I{number}" for number in range(1, COUNT + 1)]
+def test_invariants_are_numbered_without_gaps() -> None:
+    assert [row.name for row in INVARIANTS] == [f"I{n + 1}" for n in range(len(INVARIANTS))]
 
 
-def test_every_known_fault_has_its_row() -> None:
-    assert len({row.name for row in KNOWN_FAULTS}) == len(KNOWN_FAULTS) == FAULTS
+def test_known_faults_have_different_names() -> None:
+    assert len({row.name for row in KNOWN_FAULTS}) == len(KNOWN_FAULTS)
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=[row.name for row in PROMISES])

@@ -308,6 +308,52 @@ def test_files_and_functions_are_within_their_limits() -> None:
     assert not bad
 
 
+def test_no_test_file_is_imported() -> None:
+    """What test files share belongs in a support module or in conftest.py."""
+    bad = [
+        f"{path.relative_to(ROOT)} imports {name}"
+        for path, tree in parsed("tests")
+        for name in imported(tree)
+        if re.fullmatch(r"tests\.(\w+\.)*test_\w+", name)
+    ]
+    assert not bad
+
+
+def is_polling_loop(node: ast.AST) -> bool:
+    """Return whether `node` is a loop that asserts a deadline, or that only sleeps and asserts."""
+    if not isinstance(node, ast.While):
+        return False
+    asserts = [ast.unparse(each.test) for each in ast.walk(node) if isinstance(each, ast.Assert)]
+    if any("monotonic()" in condition for condition in asserts):
+        return True
+    rest = [ast.unparse(each) for each in node.body if not isinstance(each, ast.Assert)]
+    return len(rest) == 1 and bool(re.match(r"(await )?[\w.]*(sleep|wait_for_timeout)\(", rest[0]))
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("while not ready(): await asyncio.sleep(0.1)", True),
+        ("while not ready(): assert alive(); time.sleep(1)", True),
+        ("while True: retry(); assert time.monotonic() < deadline", True),
+        ("while True: write(); await asyncio.sleep(0.1)", False),
+    ],
+)
+def test_polling_loops_are_recognized(code: str, expected: bool) -> None:
+    assert is_polling_loop(ast.parse(code).body[0]) is expected
+
+
+def test_tests_have_no_polling_loops_of_their_own() -> None:
+    """They use `until` and `until_async` from tests/waiting.py."""
+    bad = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for path, tree in parsed("tests")
+        for node in nodes(tree)
+        if isinstance(node, ast.stmt) and is_polling_loop(node)
+    ]
+    assert not bad
+
+
 def test_every_module_says_what_it_is() -> None:
     silent = [
         str(path.relative_to(ROOT))

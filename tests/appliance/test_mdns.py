@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from garage_lite.appliance.mdns import mesh_attributes, reconnect_peers
 from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
@@ -28,7 +26,6 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
             await each.running.admission.admit(a.id)
             await a.running.connect_to(each.peer)
         await full_mesh(members)
-        await asyncio.sleep(0.5)  # wait until the state is on disk
         for each in members:
             await each.stop()
         for each in members:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.hlc import MAX_LEAD_US, HybridClock, too_far_ahead
+from garage_lite.core.hlc import HybridClock, too_far_ahead
 
 TIMES = st.one_of(st.integers(0, 10), st.integers(0, 2**50))
 
@@ -40,6 +40,6 @@ def test_meeting_an_old_stamp_changes_nothing() -> None:
 
 
 def test_an_hour_ahead_is_the_most() -> None:
-    assert not too_far_ahead(1000 + MAX_LEAD_US, 1000)
-    assert too_far_ahead(1001 + MAX_LEAD_US, 1000)
-    assert MAX_LEAD_US == 3600 * 10**6
+    hour_us = 3600 * 10**6
+    assert not too_far_ahead(1000 + hour_us, 1000)
+    assert too_far_ahead(1001 + hour_us, 1000)

@@ -15,7 +15,6 @@ import itertools
 import os
 import random
 import re
-import time
 from functools import partial
 from pathlib import Path
 
@@ -49,6 +48,19 @@ def merging_rows(node: NodeProcess) -> float:
     return float(found[1])
 
 
+def rows_of_next_merge(node: NodeProcess, work: Work) -> int:
+    """Wait for a merge and return its number of rows, or 0 if the work ends first."""
+    rows = 0
+
+    def is_over() -> bool:
+        nonlocal rows
+        rows = merging_rows(node)
+        return rows > 0 or not work.running
+
+    until(is_over, 900, pause=0.01)
+    return rows
+
+
 @pytest.mark.timeout(3600)
 def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
     chance = random.Random(16)
@@ -70,8 +82,7 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
                 fill_up(ballast)
                 os.truncate(ballast, ballast.stat().st_size - LEFT_BYTES)
                 work = Work(node, key, names, put(SMALL_BYTES))
-                while not (merging := merging_rows(node)) and work.running:
-                    time.sleep(0.01)
+                merging = rows_of_next_merge(node, work)
                 fill_up(ballast)
                 cut_power(node, power)
                 merges += merging > 0

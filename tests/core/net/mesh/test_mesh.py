@@ -148,8 +148,11 @@ async def test_all_restart_at_once_and_one_address_is_enough() -> None:
         await a.running.connect_to(b.peer)
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
-        await asyncio.sleep(0.5)
         kept = address_of(a)
+        books = (b.running.book, c.running.book)
+        await until_async(
+            lambda: all(kept in book.addresses(a.id) for book in books), MESH_SECONDS_MAX
+        )
         for node in (a, b, c):
             await node.stop()
         # b and c restart at new addresses that no peer knows.
