@@ -37,7 +37,6 @@ from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.cluster.table.service import RecoveryStatus, RowService
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.single_node import SingleNodeTables
-from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.directories import reclaim_directories
@@ -340,13 +339,20 @@ def build_tables(
     registers = PaxosRegisters(
         cluster, layout, acceptor, replica.durable, entropy, timestamps.next_durable, pull_layout
     )
-    version_cache = VersionCache(layout, layout.is_single_node)
-    replica.object_written = version_cache.invalidate
-    single = SingleNodeTables(replica, layout, clock)
-    many = QuorumTables(replica, layout, quorum, registers, timestamps, clock, entropy, pull_layout)
     time = AgreedTime(cluster, layout, clock, NodeState(replica, clock), timestamps.newest)
     return TableCoordinator(
-        replica, layout, cluster, timestamps, single, many, rows, settings, version_cache, time
+        replica,
+        layout,
+        cluster,
+        timestamps,
+        rows,
+        quorum,
+        registers,
+        settings,
+        time,
+        pull_layout,
+        single=lambda tables: SingleNodeTables(tables, clock),
+        quorum=lambda tables: QuorumTables(tables, clock, entropy),
     )
 
 

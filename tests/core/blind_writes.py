@@ -23,7 +23,7 @@ async def write_blindly(tables, changes, checks=()) -> bool:
 
     It does if a quorum received it on time, or if it began before any newer write had ended.
     """
-    rows, lookup = tables._quorum._rows, tables._layout.lookup
+    rows, lookup = tables.quorum_rows, tables.layout.lookup
     cluster, key = rows._cluster, changes[0].key
     sets = lookup.write_sets(partition_of_row(key))
     begun = tables._time()

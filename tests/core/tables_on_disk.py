@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -59,6 +60,18 @@ def lone_tables(
         NothingLost(),
         no_peer_to_pull_from,
     )
+
+
+@contextmanager
+def as_if_in_a_cluster(tables: TableCoordinator) -> Iterator[None]:
+    """Make a node without peers choose as a cluster does. The test replaces the quorum calls."""
+    tables.layout.single_node = False
+    tables._choose()
+    try:
+        yield
+    finally:
+        tables.layout.single_node = True
+        tables._choose()
 
 
 class TurnedClock(Clock):

@@ -54,11 +54,10 @@ from garage_lite.core.store.multipart.service import PartRequest, Uploads
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
     commit_version,
-    find,
     growth_by,
-    newest_live_version,
     placeholder_timestamp,
 )
+from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.store.objects.reader import (
     ByteStream,
     RowsGone,
@@ -80,6 +79,7 @@ from garage_lite.core.store.objects.sse_s3 import is_encrypted_write
 from garage_lite.core.store.objects.writer import DataWriter, Storage, WriteFunction
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import newest_live_version
 from garage_lite.core.tasks import map_bounded
 
 NOT_COPIED: Final = (REDIRECT_LOCATION_HEADER, STORAGE_CLASS_HEADER)

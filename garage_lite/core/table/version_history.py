@@ -36,6 +36,7 @@ from garage_lite.core.model.rowkeys import (
     inline_row,
     object_row,
     object_row_of,
+    timestamp_from_text,
     timestamp_of,
     undecided_row,
 )
@@ -176,6 +177,37 @@ def rows_that_decide(
 def decode_versions(rows: Iterable[tuple[bytes, bytes]]) -> list[ObjectVersion]:
     """Decode the rows of one key into versions, newest first."""
     return [ObjectVersion.decode(timestamp_of(key), value) for key, value in rows]
+
+
+def newest_live_version(rows: Sequence[tuple[bytes, bytes]]) -> ObjectVersion | None:
+    """Return the newest live version among the rows of one key. It may be a delete marker."""
+    alive = live_versions(decode_versions(rows))
+    return alive[0] if alive else None
+
+
+def live_version_by_id(
+    rows: Sequence[tuple[bytes, bytes]], version_id: str
+) -> ObjectVersion | None:
+    """Return the live version with the S3 version id `version_id`, or None."""
+    return version_by_id(live_versions(decode_versions(rows)), version_id)
+
+
+def version_by_id(versions: Iterable[ObjectVersion], version_id: str) -> ObjectVersion | None:
+    """Return the version with the S3 version id `version_id`. Tombstones are invisible to clients
+    and never match."""
+    for version in versions:
+        if version.version_id == version_id and not version.is_tombstone:
+            return version
+    return None
+
+
+def version_row_keys(prefix: bytes, version_id: str) -> list[bytes]:
+    """Return the row key for an S3 version id, as a list of at most one element.
+
+    The list is empty for an invalid id and for "null", which does not identify a row.
+    """
+    stamp = timestamp_from_text(version_id)
+    return [] if stamp is None else [object_row(prefix, stamp)]
 
 
 def current_row_keys(

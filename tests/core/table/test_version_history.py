@@ -27,14 +27,15 @@ from garage_lite.core.model.rowkeys import (
     object_row_of,
     timestamp_of,
 )
-from garage_lite.core.store.objects.commit import (
-    live_version_by_id,
-    newest_live_version,
-    version_row_keys,
-)
 from garage_lite.core.table import version_history
 from garage_lite.core.table.schema import Change, Removal, Update
-from garage_lite.core.table.version_history import has_dependencies, rows_that_decide
+from garage_lite.core.table.version_history import (
+    has_dependencies,
+    live_version_by_id,
+    newest_live_version,
+    rows_that_decide,
+    version_row_keys,
+)
 from tests.core.table.views import DictView
 
 BUCKET = BucketId(bytes(range(32)))

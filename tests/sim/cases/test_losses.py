@@ -417,7 +417,7 @@ def test_a_loss_on_two_of_three_copies_stays() -> None:
 def test_acceptance_keeps_the_blocks_of_objects_whose_rows_are_on_another_node() -> None:
     async def test(cluster: Cluster) -> None:
         row = bytes((Table.OBJECT, BUCKET.id[0])) + BUCKET.id
-        (home,) = running(cluster.nodes[0]).tables.replicas(row)
+        (home,) = running(cluster.nodes[0]).tables.active.replicas(row)
         sim = next(one for one in cluster.nodes if one.id != home)
         saved = await snapshot(sim)
         await put_all(sim, range(4), 4 * BLOCK)

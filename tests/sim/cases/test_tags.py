@@ -12,7 +12,7 @@ from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
 from garage_lite.core.model.tags import ATTRIBUTE, Tag, document, from_attributes
 from garage_lite.core.store.objects import attributes
-from garage_lite.core.store.objects.commit import find
+from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.table.schema import View
 from garage_lite.node import Node
 from tests.sim.cases.scripted import BUCKET, at, get, put, run_on

@@ -179,7 +179,9 @@ def test_the_timestamp_read_includes_an_undecided_write(older_replicas, monkeypa
         await scripted.put(cluster, 0, b"chosen")
         cluster.isolate([0])
         prefix = object_prefix(BUCKET.id, b"key")
-        assert await at(cluster, 1, lambda node: node.tables.newest_clocks([prefix])) == {prefix: 0}
+        assert await at(cluster, 1, lambda node: node.tables.active.newest_clocks([prefix])) == {
+            prefix: 0
+        }
         await put(cluster, 1, BUCKET, b"key", b"last")
         learning.let_go()
         await reconnect(cluster)

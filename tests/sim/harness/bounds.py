@@ -67,7 +67,7 @@ def _of_sessions(sessions: Sequence[Any]) -> Iterator[Level]:
 
 def _of_tables(node: Node, nodes: int) -> Iterator[Level]:
     tables: Any = node.tables
-    for calls in (tables._quorum._rows._calls, tables.registers._calls):
+    for calls in (tables.quorum_rows._calls, tables.registers._calls):
         for size in calls._lingering.values():
             yield ("bytes of lingering writes", size, LINGERING_BYTES_MAX)
     metadata: Any = node.metadata

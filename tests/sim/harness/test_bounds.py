@@ -20,7 +20,7 @@ def test_a_queue_over_its_limit_is_a_fault(over: int) -> None:
     async def drive(run: Run) -> None:
         node = run.cluster.nodes[0].running
         assert node is not None
-        calls = node.tables._quorum._rows._calls
+        calls = node.tables.quorum_rows._calls
         calls._lingering[NodeId(bytes(32))] = LINGERING_BYTES_MAX + over
         await registers(run)
         del calls._lingering[NodeId(bytes(32))]

@@ -18,6 +18,7 @@ from garage_lite.core.cluster.table.service import READ
 from garage_lite.core.cluster.table.settings_lease import APPLIED, RENEW
 from garage_lite.core.cluster.table.version_changes import companion_rows
 from garage_lite.core.ids import NodeId
+from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.store.objects.commit import VersionCommit
 from tests.core.blind_writes import resolve_late_write, write_blindly
 from tests.sim.harness.clients import Client
@@ -63,7 +64,8 @@ def writing_blindly(older: NodeId) -> Iterator[None]:
         tables = self._tables
         if tables._cluster.node != older or self._commit is not None:
             return await plain(self, above)
-        if await write_blindly(tables, self._rows_at_clock(tables.next_timestamp()), self._checks):
+        stamp = VersionTimestamp(tables.next_timestamp(), 0, self._version.timestamp.id)
+        if await write_blindly(tables, self._rows_at(stamp), self._checks):
             return self._version
         late = self._version
         companions = companion_rows(self._companions, late)

@@ -19,6 +19,7 @@ from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.quorum_io import QuorumRows
+from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.disk.replica import Replica
@@ -144,7 +145,7 @@ QUORUMS: Final = (
     Mutant(
         "writes do not read the newest timestamp",
         ("a slow clock writes last", "registers"),
-        setting(TableCoordinator, "newest_clocks", _nothing_read),
+        setting(QuorumTables, "_object_clocks", _nothing_read),
     ),
     Mutant(
         "plain writes may share a clock value",

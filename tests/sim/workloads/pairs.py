@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import pytest
 
-from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.lsm.merge import live_rows
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
@@ -88,15 +88,15 @@ async def partly(run: Run, write: Step) -> None:
 @contextlib.contextmanager
 def after_timestamp_read(act: Callable[[], Awaitable[object]]) -> Iterator[None]:
     """Run `act` between the two phases of every plain write."""
-    read = TableCoordinator.newest_clocks
+    read = QuorumTables.newest_clocks
 
-    async def read_then_act(self: TableCoordinator, prefixes: list[bytes]) -> dict[bytes, int]:
+    async def read_then_act(self: QuorumTables, prefixes: list[bytes]) -> dict[bytes, int]:
         clocks = await read(self, prefixes)
         await act()
         return clocks
 
     with pytest.MonkeyPatch.context() as patching:
-        patching.setattr(TableCoordinator, "newest_clocks", read_then_act)
+        patching.setattr(QuorumTables, "newest_clocks", read_then_act)
         yield
 
 

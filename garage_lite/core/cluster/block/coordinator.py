@@ -130,7 +130,7 @@ class BlockCoordinator:
         Return the blocks that too few of their owners have, which the caller must put again. If
         this node is the only owner, it takes each block's lock after writing the rows. A deletion
         in progress has finished by then, and a later one counts the new references. For
-        `over_limit`, see `TableCoordinator.write`.
+        `over_limit`, see `Tables.write`.
         """
         if self.store.tables.single_node:
             await self.store.tables.write(rows, over_limit=over_limit)

@@ -102,7 +102,7 @@ class PipelinedCommit:
         changes: Sequence[Change],
         checks: Sequence[Precondition],
     ) -> Iterator[Offered]:
-        """Offer a write (see `TableCoordinator.write`) of rows in the same partition as the pages
+        """Offer a write (see `Tables.write`) of rows in the same partition as the pages
         in `keys`.
 
         From this point on, the write may take effect at any time.

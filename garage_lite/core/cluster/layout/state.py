@@ -109,7 +109,7 @@ class ClusterLayout:
     history: LayoutHistory
     lookup: Lookup
     single_node: bool
-    """`is_single_node` for the current layout."""
+    """Whether this is the only node of the layout, or no layout has been applied yet."""
 
     def on_change(self, listener: Callable[[], None]) -> None:
         """Call `listener()` after every change to the history, whatever its source."""
@@ -121,10 +121,6 @@ class ClusterLayout:
         The node may then be able to acknowledge a newer version.
         """
         self._on_release = listener
-
-    def is_single_node(self, lookup: Lookup) -> bool:
-        """Return whether this is the only node in `lookup`, or no layout has been applied yet."""
-        return lookup.nodes == (self.node,) or not lookup.ready
 
     def refuse_stale(self, peer: NodeId, version: int) -> None:
         """Raise StaleLayout if a message's version is obsolete, or LayoutFork if its sender is
@@ -341,7 +337,7 @@ class ClusterLayout:
     def _publish(self, history: LayoutHistory) -> None:
         self.history = history
         self.lookup = Lookup(history, self.mode)
-        self.single_node = self.is_single_node(self.lookup)
+        self.single_node = self.lookup.nodes == (self.node,) or not self.lookup.ready
 
     def _applied(
         self, history: LayoutHistory, number: int, now_us: int

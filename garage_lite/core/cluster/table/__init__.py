@@ -1,16 +1,15 @@
 """Replicated tables over the network: the coordinator, the replica service and compare-and-set by
 Paxos. The pure rules are in core/table and core/paxos.py.
 
-    coordinator      reads and writes any row on behalf of core/store
-    single_node      the coordinator's operations on a single node
-    quorum_tables    the coordinator's operations in a cluster
+    coordinator      the protocol `Tables`, and the choice between its implementations
+    single_node      implements it on a single node
+    quorum_tables    implements it in a cluster
     version_changes  the functions of a compare-and-set on the versions of a key
     quorum_io        quorum reads and writes, with read repair
     service          the replica side: applies writes and serves reads
     messages         parses and validates row messages from peers
     scan             iterators for range scans, and the reads of a listing
     prefetch         rows fetched along with an object's versions
-    version_cache    current versions of recently read objects, on a single node
     settings_lease   the lease under which the catalog is read locally
     usage            asks a bucket's replicas what counts against its quotas
     node_state       small durable values that are local to this node

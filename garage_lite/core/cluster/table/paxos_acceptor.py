@@ -111,8 +111,17 @@ class PaxosAcceptorService:
         row = self._replica.latest.get(ballot_row(register))
         if row is not None:
             return Acceptor.decode(row)
-        floor = self._replica.latest.get(_floor_row(register))
-        return Acceptor() if floor is None else Acceptor(Acceptor.decode(floor).promised)
+        return Acceptor(self._floor(partition_of_row(register)).promised)
+
+    def _floor(self, partition: int) -> Acceptor:
+        """Return the promise floor, an acceptor for the partition's forgotten registers."""
+        row = self._replica.latest.get(partition_prefix(Table.BALLOT, partition))
+        return Acceptor() if row is None else Acceptor.decode(row)
+
+    def _raised_floor(self, partition: int, ballot: Ballot) -> Update:
+        floor = self._floor(partition)
+        higher = floor.prepare(ballot) or floor
+        return Update(partition_prefix(Table.BALLOT, partition), higher.encode())
 
     async def prepare(
         self,
@@ -246,11 +255,8 @@ class PaxosAcceptorService:
             state = self.state(register)
             if state.undecided or state.promised > up_to:
                 return
-            floor = self._replica.latest.get(_floor_row(register))
-            promised = Acceptor() if floor is None else Acceptor.decode(floor)
-            higher = promised.prepare(up_to) or promised
             changes.append(Removal(ballot_row(register)))
-            changes.append(Update(_floor_row(register), higher.encode()))
+            changes.append(self._raised_floor(partition_of_row(register), up_to))
 
         await self._apply(register, changes, guard, reserve=True)
 
@@ -295,11 +301,8 @@ class PaxosAcceptorService:
 
         Raises StorageFailed or DiskFull.
         """
-        row = bytes((Table.BALLOT, partition))
-        stored = self._replica.latest.get(row)
-        state = Acceptor() if stored is None else Acceptor.decode(stored)
-        higher = state.prepare(ballot) or state
-        await self._apply(row, [Update(row, higher.encode())], lambda: None, reserve=True)
+        row = self._raised_floor(partition, ballot)
+        await self._apply(row.key, [row], lambda: None, reserve=True)
 
     def promised(self, register: bytes) -> Ballot | None:
         """Return the promised ballot, or None while a proposal is undecided."""
@@ -426,11 +429,6 @@ class PaxosAcceptorService:
                 await self.learn(_register(register), _chosen(chosen))
                 return
         raise InvalidArgument("a peer sent a malformed learn message")
-
-
-def _floor_row(register: bytes) -> bytes:
-    """Return the key of the promise floor, an acceptor for the partition's forgotten registers."""
-    return partition_prefix(Table.BALLOT, partition_of_row(register))
 
 
 def _acceptor_changes(register: bytes, before: Acceptor, after: Acceptor) -> list[Change]:

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final
 
+from garage_lite.core.cluster.table.scan import Row
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.block_lists import decode_part_list
@@ -19,8 +20,6 @@ from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import inline_row, pages_prefix, part_lists_prefix
 from garage_lite.core.table.schema import View
 from garage_lite.core.table.specs import bloom_prefix_of
-
-Row = tuple[bytes, bytes]
 
 _BYTES_MAX: Final = 1024 * 1024
 _PAGES: Final = 16

@@ -158,13 +158,14 @@ class QuorumRows:
 
     # --- reading
 
-    async def push_rows(self, lookup: Lookup, node: NodeId, rows: Sequence[Update]) -> None:
+    async def push_rows(
+        self, lookup: Lookup, node: NodeId, rows: Sequence[Update], flags: int = WriteFlags.MERGE
+    ) -> None:
         """Merge rows durably into one node's replica. Raises RPC errors."""
         if node == self._cluster.node:
-            await self._rows.write(rows, (), WriteFlags.MERGE)
+            await self._rows.write(rows, (), flags)
         elif rows:
-            payload = [lookup.versions[-1], _pack_changes(rows), int(WriteFlags.MERGE), ()]
-            await self._write_at(node, payload)
+            await self._write_at(node, [lookup.versions[-1], _pack_changes(rows), int(flags), ()])
 
     async def read_responses(
         self,
@@ -295,11 +296,7 @@ class QuorumRows:
 
         async def send(flags: int, node: NodeId) -> None:
             for part in _split_messages(merged.lacking.get(node, wanted.values()), bundles):
-                if node == self._cluster.node:
-                    await self._rows.write(part, (), flags)
-                else:
-                    payload = [lookup.versions[-1], _pack_changes(part), int(flags), ()]
-                    await self._write_at(node, payload)
+                await self.push_rows(lookup, node, part, flags)
 
         known = dict.fromkeys(node for node in responses if node not in merged.lacking)
         size = size_of(wanted.values())

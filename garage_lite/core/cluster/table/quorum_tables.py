@@ -7,64 +7,54 @@ undecided Paxos proposals that a read finds. `quorum_io` sends the requests.
 from __future__ import annotations
 
 import asyncio
-import functools
-from collections.abc import (
-    Iterable,
-    Iterator,
-    Mapping,
-    Sequence,
-)
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
-from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
-from garage_lite.core.cluster.table.prefetch import Prefetch, PrefetchCache
-from garage_lite.core.cluster.table.quorum_io import (
-    Offered,
-    PullLayout,
-    QuorumRows,
-    retry_on_new_layout,
+from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimestampedRows
+from garage_lite.core.cluster.table.prefetch import Prefetch
+from garage_lite.core.cluster.table.quorum_io import Offered, retry_on_new_layout
+from garage_lite.core.cluster.table.scan import (
+    ListingQuery,
+    QuorumScan,
+    ReadFolded,
+    Row,
+    fill_gaps,
+    page_of,
 )
-from garage_lite.core.cluster.table.scan import QuorumScan, Row, fill_gaps, page_of
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
-from garage_lite.core.cluster.table.version_changes import (
-    VersionChange,
-)
-from garage_lite.core.cluster.timestamps import Timestamps
-from garage_lite.core.disk.replica import Guard, Replica
+from garage_lite.core.cluster.table.version_changes import VersionChange
+from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import CallerError, InvalidArgument, QuorumNotReached
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId, NodeId, VersionId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.buckets import Alias
-from garage_lite.core.model.objects import live_versions
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     TABLE_AND_PARTITION,
     Table,
     VersionTimestamp,
+    after_prefix,
     bucket_of,
     in_bucket,
+    inline_row,
     object_prefix_of,
+    object_row,
     partition_of_row,
     table_of,
+    timestamp_of,
 )
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_alias
-from garage_lite.core.table.listing.summary import SummaryRequest
-from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
 from garage_lite.core.table.read_merge import MergedRead, ReadResponse, highest_counters
-from garage_lite.core.table.schema import (
-    Change,
-    Update,
-    View,
-    is_catalog,
-    is_local,
-)
+from garage_lite.core.table.schema import Change, Update, View, is_catalog, is_local
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED, is_placed_with_blocks
-from garage_lite.core.table.version_history import decode_versions
+from garage_lite.core.table.version_history import decode_versions, newest_live_version
 
 _PAGE_ROWS: Final = 1_100
 """Rows per response to a scan: the 1,000 keys of a listing, plus some rows that are not listed."""
@@ -75,44 +65,42 @@ _PROPOSAL_NAME_BYTES: Final = 16
 
 Placement = tuple[NodeSet, ...]
 T = TypeVar("T")
+U = TypeVar("U")
 
 
 class QuorumTables:
-    """Implements `TableCoordinator` in a cluster. The contracts are stated there."""
+    """Implements `Tables` in a cluster.
 
-    def __init__(
-        self,
-        replica: Replica,
-        layout: ClusterLayout,
-        rows: QuorumRows,
-        registers: PaxosRegisters,
-        timestamps: Timestamps,
-        clock: Clock,
-        entropy: Entropy,
-        pull_layout: PullLayout,
-    ) -> None:
-        self._replica = replica
-        self._layout = layout
-        self._rows = rows
-        self.registers = registers
-        self._timestamps = timestamps
+    A step that follows a round trip goes through the coordinator, because the node may be alone by
+    then.
+    """
+
+    def __init__(self, tables: TableCoordinator, clock: Clock, entropy: Entropy) -> None:
+        self._tables = tables
+        self._replica = tables.replica
+        self._layout = tables.layout
+        self._rows = tables.quorum_rows
+        self._registers = tables.registers
+        self._timestamps = tables.timestamps
+        self._pull_layout = tables.pull_layout
         self._clock = clock
         self._entropy = entropy
-        self.pull_layout = pull_layout
-        self.prefetched = PrefetchCache()
 
-    async def close(self) -> None:
-        await self.registers.close()
-        await self._rows.close()
+    # --- replicas
 
     def replicas(self, key: bytes) -> Sequence[NodeId]:
-        """Return the nodes that a read of the row goes to."""
         return _readers(self._layout.lookup, key).nodes
 
     def write_replicas(self, key: bytes) -> Sequence[NodeId]:
-        """Return the nodes that a write of the row goes to."""
         sets = _writers(self._layout.lookup, key)
         return list(dict.fromkeys(node for one in sets for node in one.nodes))
+
+    def stores(self, partition: int) -> bool:
+        return self._layout.lookup.holds(self._layout.node, partition)
+
+    def require_readable(self, keys: Iterable[bytes]) -> None:
+        for key in keys:
+            self._tables.rows.readable(key)
 
     # --- writing
 
@@ -121,9 +109,15 @@ class QuorumTables:
         changes: Sequence[Change],
         guard: Guard | None,
         checks: Sequence[Precondition],
-        flags: int,
+        deletes_only: bool,
+        over_limit: bool,
+        new: bool,
         offered: Offered | None,
     ) -> None:
+        flags = (WriteFlags.DELETES if deletes_only else 0) | (0 if new else WriteFlags.MERGE)
+        if over_limit:
+            flags |= WriteFlags.OVER_LIMIT
+
         async def attempt() -> None:
             nonlocal offered
             # An offer was made under the first attempt's layout, and is not valid for a retry.
@@ -136,7 +130,7 @@ class QuorumTables:
             finally:
                 self._layout.end_write(locked)
 
-        await retry_on_new_layout(attempt, self.pull_layout)
+        await retry_on_new_layout(attempt, self._pull_layout)
 
     async def _write_parts(
         self,
@@ -184,6 +178,35 @@ class QuorumTables:
             known[key_prefix].append(change)
         return local, parts
 
+    async def write_small(
+        self, prefix: bytes, id_: VersionId, rows: TimestampedRows, checks: Checks
+    ) -> None:
+        tables = self._tables
+        above = await tables.clock_to_exceed(prefix)
+        await tables.write(rows(tables.active.version_timestamp(above, id_)), checks=checks)
+
+    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+        rows = [Update(object_row(prefix, version.timestamp), version.encode())]
+        if version.kind is VersionKind.INLINE:
+            # A replica that missed the version must receive all of it.
+            key = inline_row(bucket_of(prefix), version.id)
+            if (content := await self._tables.get(key)) is None:
+                return False
+            rows.append(Update(key, content))
+        await self._tables.write(rows, new=False)
+        return True
+
+    async def write_local_first(
+        self, compute: Callable[[], Sequence[Change]], checks: Checks, deletes_only: bool
+    ) -> None:
+        tables = self._tables
+        changes = await tables.rows.write_computed(compute, checks, deletes_only, single_node=False)
+        shared = [change for change in changes if not is_local(change.key)]
+        await tables.write(shared, checks=checks, deletes_only=deletes_only, new=False)
+
+    async def fence(self, fence: Update, check: Precondition) -> None:
+        await self._tables.write([fence], checks=[check], deletes_only=True)
+
     def version_timestamp(self, above: int, id_: VersionId) -> VersionTimestamp:
         nodes = sorted({self._layout.node, *self._layout.lookup.nodes})
         # One key with a timestamp far in the future must not advance the clock for all other keys.
@@ -198,23 +221,24 @@ class QuorumTables:
         self,
         prefix: bytes,
         function: VersionChange[T],
-        named: Sequence[Row],
-        checks: Sequence[Precondition],
-        prepared: Prepared | None,
+        checks: Sequence[Precondition] = (),
+        prepared: Prepared | None = None,
     ) -> T:
-        """`named` are the rows from a read of `function.named`, which the acceptors do not send."""
+        # The acceptors do not send the named versions.
+        named = await self._tables.versions(prefix, function.named) if function.named else []
         proposal = function.propose(prefix, live_versions(decode_versions(named)))
-        result = await self.registers.decide(prefix, proposal, checks, prepared)
+        result = await self._registers.decide(prefix, proposal, checks, prepared)
         if isinstance(result, CallerError):
             raise result
         return result
 
-    async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> list[Update]:
-        """Decide by Paxos an edit that changes these global aliases, and return its rows.
+    async def prepare(self, prefix: bytes, checks: Sequence[Precondition]) -> Prepared | None:
+        return await self._registers.prepared(prefix, checks)
 
-        The other rows of the edit are proposed with the first alias. Raises the errors of `edit`,
-        QuorumNotReached, or Unavailable.
-        """
+    async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> list[Update] | None:
+        """Paxos decides each alias. The other rows of the edit are proposed with the first."""
+        if not self._registers.linearizable:
+            return None
         latest = self._replica.latest
         first, *more = names
         before = {name: latest.get(name) for name in more}
@@ -244,7 +268,7 @@ class QuorumTables:
 
     async def _decide_alias(self, name: bytes, change: AliasChange) -> AliasWrite:
         proposal_name = self._entropy.token(_PROPOSAL_NAME_BYTES)
-        result = await self.registers.decide(name, change_alias(proposal_name, change))
+        result = await self._registers.decide(name, change_alias(proposal_name, change))
         if isinstance(result, CallerError):
             raise result
         return result
@@ -264,7 +288,7 @@ class QuorumTables:
         hides_empty = table_of(prefix) in EMPTY_IS_REMOVED
         return sorted(row for row in merged.rows.items() if row[1] or not hides_empty)
 
-    async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
+    async def versions(self, prefix: bytes, named: Iterable[bytes] | None) -> list[Row]:
         keys = None if named is None else list(named)
         prefetch = (
             Prefetch.NOTHING if self._layout.node in self.replicas(prefix) else Prefetch.BLOCK_LIST
@@ -274,7 +298,7 @@ class QuorumTables:
         while True:
             merged = await self._read(prefix, ReadOp.VERSIONS, prefix, keys, down_to, int(prefetch))
             rows = sorted(merged.rows.items())
-            self.prefetched.add(merged.inline.items())
+            self._tables.prefetched.add(merged.inline.items())
             current, inline_key = version_history.current_row_keys(prefix, rows)
             if inline_key is not None and inline_key not in merged.inline and inline_retries < 3:
                 inline_retries += 1  # A newer version has deleted the inline data.
@@ -287,7 +311,41 @@ class QuorumTables:
                 return rows
             down_to = current
 
+    async def current_version(self, prefix: bytes) -> ObjectVersion | None:
+        return newest_live_version(await self._tables.versions(prefix))
+
+    async def get_latest(self, key: bytes) -> bytes | None:
+        return await self._tables.get(key)
+
+    def known_absent(self, key: bytes) -> bool:
+        return False  # A failed write may have left the row on a minority.
+
+    async def versions_if_local(self, prefix: bytes) -> None:
+        return None
+
+    def peek_versions(self, prefix: bytes) -> None:
+        return None
+
+    async def barrier(self) -> None:
+        """Quorum reads return only durable rows."""
+
+    def read_ahead(self, read: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+        return asyncio.create_task(read())
+
+    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+        return list(await asyncio.gather(*map(read, items)))
+
     async def newest_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:
+        if not prefixes:
+            return {}
+        if table_of(first := prefixes[0]) == Table.OBJECT:
+            return await self._tables.timed(Table.OBJECT, self._object_clocks(prefixes))
+        async for keys, _ in self._tables.scan(first, after_prefix(first)):
+            if keys:
+                return {first: timestamp_of(keys[0]).clock}
+        return {}
+
+    async def _object_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:
         """Nothing is repaired or settled, because a writer needs only an upper bound."""
         start = in_bucket(Table.OBJECT, bucket_of(prefixes[0]))
         responses = await self._responses(start, ReadOp.NAMED, start, prefixes, [], True)
@@ -314,9 +372,8 @@ class QuorumTables:
         )
 
     def scan(self, start: bytes, end: bytes, pushed_rows: Sequence[Update]) -> QuorumScan:
-        return QuorumScan(
-            functools.partial(self._page, most=_PAGE_ROWS, pushed_rows=pushed_rows), start, end
-        )
+        page = partial(self._page, pushed_rows=pushed_rows)
+        return QuorumScan(page, start, end, _PAGE_ROWS)
 
     async def scan_all_replicas(
         self, start: bytes, end: bytes, pushed_rows: Sequence[Update]
@@ -332,13 +389,10 @@ class QuorumTables:
         rows: list[Row] = []
         first: bytes | None = start
         while first is not None:
-            merged = await retry_on_new_layout(functools.partial(read, first), self.pull_layout)
-            rows += sorted(merged.rows.items())
-            first = None if merged.covered_to is None else merged.covered_to + b"\x00"
+            merged = await retry_on_new_layout(partial(read, first), self._pull_layout)
+            page, first = page_of(merged)
+            rows += page
         return rows
-
-    async def push_rows(self, node: NodeId, rows: Sequence[Update]) -> None:
-        await self._rows.push_rows(self._layout.lookup, node, rows)
 
     async def _page(
         self, start: bytes, end: bytes, most: int, pushed_rows: Sequence[Update] = ()
@@ -350,19 +404,17 @@ class QuorumTables:
         return page_of(merged)
 
     async def read_for_listing(
-        self,
-        start: bytes,
-        end: bytes,
-        fold: Delimiter,
-        most: int,
-        request: SummaryRequest | None,
-        pushed_rows: Sequence[Update] = (),
+        self, query: ListingQuery, pushed_rows: Sequence[Update]
     ) -> MergedRead[NodeId]:
+        start, end, fold, most, request = query
         op, folding = (ReadOp.FOLD, [fold]) if fold.delimiter else (ReadOp.RANGE, [])
         arguments = [start, end, *folding, min(most, _PAGE_ROWS), *([request] if request else [])]
         return await self._read_decided(start, op, *arguments, pushed_rows=pushed_rows)
 
-    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
+    def folded_reader(self) -> ReadFolded:
+        return lambda start, *more: self._tables.timed(table_of(start), self._folded(start, *more))
+
+    async def _folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         most = min(most, _PAGE_ROWS)
         merged = await self._read_decided(start, ReadOp.FOLD, start, end, fold, most)
         runs = runs_of(merged, start, end)
@@ -387,7 +439,7 @@ class QuorumTables:
         """
         if tries == _SETTLE_TRIES_MAX:
             raise QuorumNotReached("a conditional write is still undecided")
-        await asyncio.gather(*(self.registers.settle(register, replicas) for register in registers))
+        await asyncio.gather(*(self._registers.settle(one, replicas) for one in registers))
         return tries + 1
 
     async def _counter(self, key: bytes) -> bytes:
@@ -398,7 +450,7 @@ class QuorumTables:
         """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
         value = self._replica.durable.get(key)
         if value is None:
-            value = self.prefetched.get(key)
+            value = self._tables.prefetched.get(key)
         if value is not None:
             return value
         responses = await self._responses(key, ReadOp.GET, [key])
@@ -411,7 +463,7 @@ class QuorumTables:
             lookup = self._layout.lookup
             return await self._rows.read_responses(lookup, _readers(lookup, at), op, *arguments)
 
-        return list((await retry_on_new_layout(read, self.pull_layout)).values())
+        return list((await retry_on_new_layout(read, self._pull_layout)).values())
 
     async def _read(
         self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()
@@ -423,7 +475,7 @@ class QuorumTables:
                 lookup, readers, writers, op, *arguments, pushed_rows=pushed_rows
             )
 
-        return await retry_on_new_layout(read, self.pull_layout)
+        return await retry_on_new_layout(read, self._pull_layout)
 
 
 def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.model.rowkeys import table_of
 from garage_lite.core.table.listing.summary import MIXED, SummaryRequest
@@ -28,10 +28,9 @@ from garage_lite.core.table.read_merge import MergedRead
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED
 
 Row = tuple[bytes, bytes]
-ReadPage = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]
-"""Reads one page: (start, end) -> the rows from `start`, and the key to continue at."""
-
-
+Batch = tuple[list[bytes], list[bytes]]
+ReadPage = Callable[[bytes, bytes, int], Awaitable[tuple[list[Row], bytes | None]]]
+"""Reads one page: (start, end, most rows) -> the rows from `start`, and the key to continue at."""
 ReadFolded = Callable[[bytes, bytes, Delimiter, int], Awaitable[list[RowRun]]]
 """Reads one page of a bucket's objects or uploads, skipping most rows under common prefixes:
 (start, end, delimiter, most rows per replica) -> runs of rows, the first of which is at `start`."""
@@ -44,14 +43,14 @@ class LocalScan:
     the event loop finalizes it.
     """
 
-    def __init__(self, batches: Iterator[tuple[list[bytes], list[bytes]]], table: int) -> None:
+    def __init__(self, batches: Iterator[Batch], table: int) -> None:
         self._batches = batches
         self._hides_empty = table in EMPTY_IS_REMOVED
 
     def __aiter__(self) -> LocalScan:
         return self
 
-    async def __anext__(self) -> tuple[list[bytes], list[bytes]]:
+    async def __anext__(self) -> Batch:
         for batch in self._batches:
             if self._hides_empty and b"" in batch[1]:
                 return _unzipped(row for row in zip(*batch, strict=True) if row[1])
@@ -62,8 +61,9 @@ class LocalScan:
 class QuorumScan:
     """Iterates over a range, one page of merged responses at a time."""
 
-    def __init__(self, page: ReadPage, start: bytes, end: bytes) -> None:
+    def __init__(self, page: ReadPage, start: bytes, end: bytes, most: int) -> None:
         self._page = page
+        self._most = most
         self._start: bytes | None = start
         self._end = end
         self._hides_empty = table_of(start) in EMPTY_IS_REMOVED
@@ -71,14 +71,14 @@ class QuorumScan:
     def __aiter__(self) -> QuorumScan:
         return self
 
-    async def __anext__(self) -> tuple[list[bytes], list[bytes]]:
+    async def __anext__(self) -> Batch:
         if self._start is None:
             raise StopAsyncIteration
-        rows, self._start = await self._page(self._start, self._end)
+        rows, self._start = await self._page(self._start, self._end, self._most)
         return _unzipped(row for row in rows if row[1] or not self._hides_empty)
 
 
-def _unzipped(rows: Iterable[Row]) -> tuple[list[bytes], list[bytes]]:
+def _unzipped(rows: Iterable[Row]) -> Batch:
     some = list(rows)
     return [key for key, _ in some], [value for _, value in some]
 
@@ -91,16 +91,7 @@ _REQUESTS_PER_GAP: Final = 4
 _MANY: Final = 1 << 30
 
 
-class ReadLimitedPage(Protocol):
-    """Reads up to `most` rows from `start` to `end`, and returns them with the key to continue
-    at."""
-
-    def __call__(
-        self, start: bytes, end: bytes, most: int
-    ) -> Awaitable[tuple[list[Row], bytes | None]]: ...
-
-
-async def fill_gaps(runs: Sequence[RowRun], fold: Delimiter, page: ReadLimitedPage) -> list[RowRun]:
+async def fill_gaps(runs: Sequence[RowRun], fold: Delimiter, page: ReadPage) -> list[RowRun]:
     """Return the runs, with an extra run in each gap that the preceding run does not justify.
 
     A gap is justified if the run proves that the rest of its common prefix can be skipped. Raises
@@ -127,7 +118,7 @@ async def fill_gaps(runs: Sequence[RowRun], fold: Delimiter, page: ReadLimitedPa
     return filled
 
 
-async def _read_gap(start: bytes, end: bytes, seen: PrefixSkipper, page: ReadLimitedPage) -> RowRun:
+async def _read_gap(start: bytes, end: bytes, seen: PrefixSkipper, page: ReadPage) -> RowRun:
     """Read from `start` until the common prefix is decided or `end` is reached."""
     first = start
     keys: list[bytes] = []
@@ -151,12 +142,18 @@ _LAGGING_ROWS: Final = 32
 """Number of repaired rows above which a replica is taken to lag in the following range too."""
 
 
-class ReadRange(Protocol):
-    """Reads one page of a bucket's object rows from its replicas, and merges and repairs it."""
+class ListingQuery(NamedTuple):
+    """Asks for one page of a bucket's object rows."""
 
-    def __call__(
-        self, start: bytes, end: bytes, fold: Delimiter, most: int, request: SummaryRequest | None
-    ) -> Awaitable[MergedRead[Any]]: ...
+    start: bytes
+    end: bytes
+    fold: Delimiter
+    most: int
+    summary: SummaryRequest | None = None
+
+
+ReadRange = Callable[[ListingQuery], Awaitable[MergedRead[Any]]]
+"""Reads a page from its replicas, and merges and repairs it."""
 
 
 class ListingReader:
@@ -180,7 +177,7 @@ class ListingReader:
         while True:
             plain = self._lagging or self._unsupported
             request = None if plain else SummaryRequest(fold.versions, self._required, self._wanted)
-            merged = await self._read(start, end, fold, most, request)
+            merged = await self._read(ListingQuery(start, end, fold, most, request))
             self._unsupported |= merged.disputed == MIXED and self._required
             self._required = True
             if merged.disputed != MIXED:
@@ -191,7 +188,7 @@ class ListingReader:
             return runs
         disputed = [(max(low, start), high) for low, high in merged.disputed]
         first = disputed[:DISPUTES_AT_ONCE]
-        reads = [self._read(*one, fold, _DISPUTED_ROWS, None) for one in first]
+        reads = [self._read(ListingQuery(*one, fold, _DISPUTED_ROWS)) for one in first]
         pages = await asyncio.gather(*reads)
         self._lagging |= first != disputed or any(page.covered_to is not None for page in pages)
         # The listing reads again from the first range that these runs leave out.
@@ -203,8 +200,10 @@ class ListingReader:
     async def _runs(
         self, merged: MergedRead[Any], start: bytes, end: bytes, fold: Delimiter
     ) -> list[RowRun]:
+        unfolded = fold._replace(delimiter=b"")
+
         async def page(start: bytes, end: bytes, most: int) -> tuple[list[Row], bytes | None]:
-            return page_of(await self._read(start, end, fold._replace(delimiter=b""), most, None))
+            return page_of(await self._read(ListingQuery(start, end, unfolded, most)))
 
         runs = runs_of(merged, start, end)
         # If all replicas agreed, the returned rows already decide every skipped prefix. The same

@@ -271,7 +271,7 @@ class RowService:
         return True
 
     async def drop(self, key: bytes) -> None:
-        """Drop a row. Raises StorageFailed or DiskFull."""
+        """Drop a row here only, until a replica restores it. Raises StorageFailed or DiskFull."""
         await self._replica.apply([Removal(key)], self._clock.now_ms(), None, True)
 
     async def drop_equal(self, rows: Iterable[tuple[bytes, bytes]]) -> None:

@@ -122,7 +122,6 @@ class SettingsLease:
         self._grants: Grants[NodeId] = Grants(clock.monotonic_us())
         self._lease: Lease[NodeId] = Lease()
         self._known: dict[NodeId, Position] = {}
-        self._single_node = False
         self._until_us = NEVER
         self._used_us = NEVER
         self._refresh_task: asyncio.Task[None] | None = None
@@ -142,7 +141,7 @@ class SettingsLease:
         """Whether the local catalog currently contains every acknowledged change."""
         if self._cluster.has_duplicate_id():
             return False
-        if self._single_node:
+        if self._layout.single_node:
             return True
         self._used_us = self._clock.monotonic_us()
         return self._used_us < self._until_us
@@ -150,7 +149,7 @@ class SettingsLease:
     @property
     def receives_writes(self) -> bool:
         """Whether catalog writes are sent to this node. A node without a role receives none."""
-        return self._single_node or self._here in self._layout.lookup.nodes
+        return self._layout.single_node or self._here in self._layout.lookup.nodes
 
     async def fresh(self) -> None:
         """Wait until the local catalog contains every change acknowledged before the call.
@@ -168,7 +167,7 @@ class SettingsLease:
         """
         if self._cluster.has_duplicate_id():
             raise RunsTwice
-        if self._single_node:
+        if self._layout.single_node:
             return
         if self._refresh_task is not None:
             # The round in flight began too early to see everything acknowledged by now.
@@ -207,12 +206,11 @@ class SettingsLease:
 
     def _layout_changed(self) -> None:
         self._update_expiry()
-        if self._started and self._renewal_task is None and not self._single_node:
+        if self._started and self._renewal_task is None and not self._layout.single_node:
             self._renewal_task = asyncio.create_task(self._renewal_loop())
 
     def _update_expiry(self) -> None:
         lookup = self._layout.lookup
-        self._single_node = not lookup.ready or lookup.nodes == (self._here,)
         # Writers do not wait for a node without a role.
         holds = self._here in lookup.nodes
         readers = map(_quorum, lookup.catalog_read_sets())
@@ -220,7 +218,7 @@ class SettingsLease:
 
     async def _renewal_loop(self) -> None:
         try:
-            while not self._single_node:
+            while not self._layout.single_node:
                 idle = self._clock.monotonic_us() - self._used_us > IDLE_US
                 if not idle and self._here in self._layout.lookup.nodes:
                     with contextlib.suppress(GarageLiteError):
@@ -353,7 +351,7 @@ class SettingsLease:
 
         Call this after a write quorum has applied them. It takes at most the duration of a lease.
         """
-        if self._single_node:
+        if self._layout.single_node:
             return
         lookup = self._layout.lookup
         replica_sets = lookup.catalog_write_sets()

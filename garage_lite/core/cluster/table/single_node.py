@@ -5,29 +5,41 @@ The replica has every row, so a guard that runs with a write is atomic with it a
 Most of the cost of a small PUT is per write rather than per row: the bucket's preconditions and
 counter, the WAL record, and the metrics. Under load, the small writes that arrive for one bucket in
 one event loop iteration therefore share a record. They would wait for the same fsync anyway.
+
+Objects such as web pages and images are often read again soon. Finding a key's rows, decoding them
+and picking the current version is a fifth of the cost of a small read, so that version is cached.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
-from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.scan import Row
-from garage_lite.core.cluster.table.version_changes import (
-    VersionChange,
-)
-from garage_lite.core.disk.replica import Guard, Replica
-from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import object_prefix_of
+from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimestampedRows
+from garage_lite.core.cluster.table.quorum_io import Offered
+from garage_lite.core.cluster.table.scan import ListingQuery, LocalScan, Row
+from garage_lite.core.cluster.table.version_changes import VersionChange
+from garage_lite.core.disk.replica import Guard
+from garage_lite.core.errors import DamagedRow, NoSuchVersion
+from garage_lite.core.ids import BucketId, NodeId, VersionId
+from garage_lite.core.limits import KIB, MEMORY_VERSIONS
+from garage_lite.core.lsm.cache import ByteCache
+from garage_lite.core.model.objects import ObjectVersion, live_versions
+from garage_lite.core.model.rowkeys import TABLE_AT, VersionTimestamp, object_prefix_of, object_row
+from garage_lite.core.paxos import Prepared
 from garage_lite.core.ports import Clock
+from garage_lite.core.table.cas import Edit
+from garage_lite.core.table.listing.summary import without_disputed
 from garage_lite.core.table.preconditions import Checks, Precondition, check_all
-from garage_lite.core.table.schema import (
-    Change,
-    View,
+from garage_lite.core.table.read_merge import MergedRead, merge_responses
+from garage_lite.core.table.schema import Change, Update, View
+from garage_lite.core.table.version_history import (
+    decode_versions,
+    newest_live_version,
+    rows_that_decide,
 )
-from garage_lite.core.table.version_history import decode_versions, rows_that_decide
 from garage_lite.core.tasks import TaskSet
 
 FEW_WRITES: Final = 4
@@ -38,20 +50,34 @@ BATCHES_MAX: Final = 16
 """Maximum batches in flight. A batch outlives clients that disconnect, so batches could pile up
 behind a stalled disk. Beyond this limit each write goes on its own and is cancelled with its
 client."""
+_CACHE_ENTRY_BYTES: Final = KIB
+"""Memory used by a decoded version and its cache entry, excluding its headers."""
 
 T = TypeVar("T")
-TimestampedRows = Callable[[int], Sequence[Change]]
-"""Function from a new clock value to the rows of a write."""
-_Batch = list[tuple[TimestampedRows, asyncio.Future[bool]]]
+U = TypeVar("U")
+_SmallWrite = Callable[[], Sequence[Change]]
+"""Takes a new timestamp, and returns the rows of a write."""
+_Batch = list[tuple[_SmallWrite, asyncio.Future[bool]]]
 
 
 class SingleNodeTables:
-    """Implements `TableCoordinator` while this is the only node. The contracts are stated there."""
+    """Implements `Tables` while this is the only node."""
 
-    def __init__(self, replica: Replica, layout: ClusterLayout, clock: Clock) -> None:
-        self._replica = replica
-        self._layout = layout
+    def __init__(self, tables: TableCoordinator, clock: Clock) -> None:
+        self._tables = tables
+        self._replica = tables.replica
+        self._layout = tables.layout
         self._clock = clock
+        self._batcher = WriteBatcher(self._write_batch)
+        self._small_writes = 0
+        self._clear_cache()
+        self._layout.on_change(self._clear_cache)
+        self._replica.object_written = lambda row: self._current.drop(object_prefix_of(row))
+
+    def _clear_cache(self) -> None:
+        self._current = ByteCache[ObjectVersion](MEMORY_VERSIONS)
+
+    # --- writing
 
     async def write(
         self,
@@ -59,7 +85,9 @@ class SingleNodeTables:
         guard: Guard | None,
         checks: Sequence[Precondition],
         deletes_only: bool,
-        over_limit: bool = False,
+        over_limit: bool,
+        new: bool = True,
+        offered: Offered | None = None,
     ) -> None:
         replica = self._replica
         if checks:
@@ -73,29 +101,135 @@ class SingleNodeTables:
         finally:
             self._layout.end_write(locked)
 
+    async def write_small(
+        self, prefix: bytes, id_: VersionId, rows: TimestampedRows, checks: Checks
+    ) -> None:
+        def stamped() -> Sequence[Change]:
+            return rows(VersionTimestamp(self._tables.next_timestamp(), 0, id_))
+
+        self._small_writes += 1
+        try:
+            if self._small_writes > FEW_WRITES:
+                batch = self._batcher.join(stamped, checks)
+                if batch is not None and await batch:
+                    return
+            # The node may have joined a cluster, but has issued all timestamps before this call.
+            await self._tables.write(stamped(), checks=checks)
+        finally:
+            self._small_writes -= 1
+
+    async def _write_batch(self, writes: list[_SmallWrite], checks: Checks) -> bool:
+        """Write several small writes in one record, and return whether that was possible."""
+        if self._tables.active is not self:
+            return False
+        try:
+            await self._tables.write([row for rows in writes for row in rows()], checks=checks)
+        except DamagedRow:
+            return False  # One damaged key must not fail the others.
+        return True
+
     async def compare_and_set(
-        self, prefix: bytes, function: VersionChange[T], checks: Sequence[Precondition]
-    ) -> tuple[T, Sequence[Change]]:
-        """Return the function's result and the rows that were written."""
+        self,
+        prefix: bytes,
+        function: VersionChange[T],
+        checks: Sequence[Precondition] = (),
+        prepared: Prepared | None = None,
+    ) -> T:
         changes: list[Change] = []
         results: list[T] = []
 
         def decide() -> None:
-            result, rows = function.apply(prefix, self.versions_for_write(prefix, function.named))
+            result, rows = function.apply(prefix, self.peek_versions(prefix, function.named))
             results.append(result)
             changes.extend(rows)
 
         required = [*(function.conditions or ()), *checks]
-        await self.write(changes, decide, required, False, over_limit=function.deletes_only)
-        return results[0], changes
+        time = asyncio.get_running_loop().time
+        begun, written = time(), {prefix[TABLE_AT]}
+        try:
+            await self.write(changes, decide, required, False, function.deletes_only)
+            written.update(change.key[TABLE_AT] for change in changes)
+        finally:
+            self._replica.counts.record_write(written, time() - begun)
+        return results[0]
 
-    def versions_for_write(
-        self, prefix: bytes, named: Iterable[bytes] | None
+    async def prepare(self, prefix: bytes, checks: Sequence[Precondition]) -> None:
+        return None
+
+    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+        row = Update(object_row(prefix, version.timestamp), version.encode())
+
+        def check_still_live() -> None:
+            # A single node drops tombstones quickly, and could then not reject the version.
+            alive = live_versions(self.peek_versions(prefix, [row.key]))
+            if all(one.timestamp != version.timestamp for one in alive):
+                raise NoSuchVersion
+
+        with suppress(NoSuchVersion):
+            await self._tables.write([row], check_still_live, new=False)
+            return True
+        return False
+
+    async def write_local_first(
+        self, compute: Callable[[], Sequence[Change]], checks: Checks, deletes_only: bool
+    ) -> None:
+        await self._tables.rows.write_computed(compute, checks, deletes_only, single_node=True)
+
+    async def fence(self, fence: Update, check: Precondition) -> None:
+        """None is needed, because writes are applied entirely or not at all."""
+
+    async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> None:
+        return None
+
+    async def newest_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:
+        return {}  # This node issued all timestamps itself.
+
+    def version_timestamp(self, above: int, id_: VersionId) -> VersionTimestamp:
+        return VersionTimestamp(self._tables.next_timestamp(above), 0, id_)
+
+    # --- reading
+
+    async def get(self, key: bytes) -> bytes | None:
+        return self._replica.durable.get(key)
+
+    async def with_prefix(self, prefix: bytes) -> list[Row]:
+        return self._replica.durable.with_prefix(prefix)
+
+    async def versions(self, prefix: bytes, named: Iterable[bytes] | None) -> list[Row]:
+        return rows_that_decide(self._replica.durable, prefix, named)
+
+    def scan(self, start: bytes, end: bytes, pushed_rows: Sequence[Update]) -> LocalScan:
+        return LocalScan(self._replica.durable.scan(start, end), start[TABLE_AT])
+
+    async def current_version(self, prefix: bytes) -> ObjectVersion | None:
+        if (version := self._current.get(prefix)) is not None:
+            self._replica.counts.record_read(prefix[TABLE_AT], 0.0)
+        elif (version := newest_live_version(await self._tables.versions(prefix))) is not None:
+            # A local read does not suspend, so no write can have changed the version since.
+            headers = sum([len(name) + len(value) for name, value in version.meta.headers])
+            self._current.put(prefix, version, _CACHE_ENTRY_BYTES + headers)
+        return version
+
+    async def get_latest(self, key: bytes) -> bytes | None:
+        value = self._replica.latest.get(key)
+        if value != self._replica.durable.get(key):
+            await self._replica.barrier()
+        return value
+
+    def known_absent(self, key: bytes) -> bool:
+        return not self._replica.latest.get(key)
+
+    async def versions_if_local(self, prefix: bytes) -> list[Row]:
+        return await self._tables.versions(prefix, ())
+
+    def peek_versions(
+        self, prefix: bytes, named: Iterable[bytes] | None = None
     ) -> list[ObjectVersion]:
-        """Return the versions that decide, including those that are not durable yet."""
         return decode_versions(rows_that_decide(self._replica.latest, prefix, named))
 
-    def lookup_versions(self, prefixes: list[bytes], keys: list[bytes]) -> dict[bytes, list[Row]]:
+    async def lookup_versions(
+        self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
+    ) -> dict[bytes, list[Row]]:
         latest = self._replica.latest
         found: dict[bytes, list[Row]] = {}
         # A version's own row shows whether it exists, however many newer versions there are.
@@ -108,23 +242,55 @@ class SingleNodeTables:
             found[prefix] = rows_that_decide(latest, prefix, named)
         return found
 
-    async def get_latest(self, key: bytes) -> bytes | None:
-        value = self._replica.latest.get(key)
-        if value != self._replica.durable.get(key):
-            await self._replica.barrier()
-        return value
+    async def barrier(self) -> None:
+        await self._replica.barrier()
+
+    def read_ahead(self, read: object) -> None:
+        return None
+
+    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+        return [await read(item) for item in items]
+
+    async def scan_all_replicas(
+        self, start: bytes, end: bytes, pushed_rows: Sequence[Update]
+    ) -> list[Row]:
+        batches = self._tables.scan(start, end)
+        return [row async for batch in batches for row in zip(*batch, strict=True)]
+
+    def folded_reader(self) -> None:
+        return None
+
+    async def read_for_listing(
+        self, query: ListingQuery, pushed_rows: Sequence[Update]
+    ) -> MergedRead[NodeId]:
+        own = await self._replica.ranges.read_for_listing(*query)
+        responses, disputed = without_disputed({self._layout.node: own})
+        return merge_responses(responses, query.start)._replace(disputed=disputed)
+
+    # --- replicas
+
+    def replicas(self, key: bytes) -> Sequence[NodeId]:
+        return (self._layout.node,)
+
+    write_replicas = replicas
+
+    def stores(self, partition: int) -> bool:
+        return True
+
+    def require_readable(self, keys: Iterable[bytes]) -> None:
+        """There is no other replica."""
 
 
 class WriteBatcher:
     """Collects concurrent small writes that have the same preconditions."""
 
-    def __init__(self, write: Callable[[list[TimestampedRows], Checks], Awaitable[bool]]) -> None:
+    def __init__(self, write: Callable[[list[_SmallWrite], Checks], Awaitable[bool]]) -> None:
         """`write` writes a batch as one record, or returns False if each must go on its own."""
         self._write = write
         self._open: dict[Checks, _Batch] = {}
         self._tasks = TaskSet()
 
-    def join(self, rows: TimestampedRows, checks: Checks) -> Awaitable[bool] | None:
+    def join(self, rows: _SmallWrite, checks: Checks) -> Awaitable[bool] | None:
         """Add a write to the open batch, and return whether the batch has written it.
 
         A batch accepts writes until its task first runs. Return None if there are too many batches.

@@ -1,4 +1,4 @@
-"""The functions that `TableCoordinator.compare_and_set` applies to the versions of an object key.
+"""The functions that `Tables.compare_and_set` applies to the versions of an object key.
 
 The caller states its rule once, as a check on the key's live versions. A single node evaluates the
 function while it orders the write. In a cluster the function becomes a Paxos proposal (see

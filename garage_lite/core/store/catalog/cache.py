@@ -45,7 +45,7 @@ class CatalogCache:
     async def load(cls, tables: TableCoordinator) -> CatalogCache:
         """Return a cache that holds all existing rows and follows later changes to `tables`."""
         catalog = cls(tables.settings)
-        tables.on_applied(catalog.refresh)
+        tables.replica.listen(catalog.refresh)
         for table in SYNCED_TABLES[TableGroup.CATALOG]:
             start, end = catalog_row(table, b""), bytes((table + 1, 0))
             async for keys, values in tables.scan(start, end):

@@ -115,7 +115,7 @@ class K2vIndex:
         self, bucket: BucketId, name: bytes, pages: dict[NodeId, IndexPage]
     ) -> list[Counts]:
         found = {node: page.counts[name] for node, page in pages.items() if name in page.counts}
-        owners = self._tables.replicas(k2v_prefix(bucket, name))
+        owners = self._tables.active.replicas(k2v_prefix(bucket, name))
         return [Counts(), *(counts for node, counts in found.items() if node in owners)]
 
     # --- replica side
@@ -165,7 +165,9 @@ class K2vIndex:
     def _check_readable(self, bucket: BucketId) -> None:
         """Raise Recovering if rows that this node once counted may be missing."""
         partitions = self._layout.lookup.partitions_of(self._cluster.node)
-        self._tables.require_readable(bytes((Table.K2V_ITEM, one)) + bucket for one in partitions)
+        self._tables.active.require_readable(
+            bytes((Table.K2V_ITEM, one)) + bucket for one in partitions
+        )
 
 
 def has_local_items(view: View, bucket: BucketId) -> bool:

@@ -167,7 +167,7 @@ class Polls:
     def _polling(self, key: bytes) -> Iterator[asyncio.Event]:
         if len(self._polls) >= K2V_POLLS_MAX:
             raise Unavailable("Too many requests are polling for changes on this node.")
-        with self._subscriptions.subscribe(key, self._tables.write_replicas(key)) as event:
+        with self._subscriptions.subscribe(key, self._tables.active.write_replicas(key)) as event:
             self._polls[event] = None
             try:
                 yield event
@@ -226,7 +226,7 @@ class Polls:
     async def _local_delta(
         self, bounds: tuple[bytes, bytes], marker: bytes, room: ResponseReservation
     ) -> RangeDelta:
-        self._tables.require_readable(bounds[:1])
+        self._tables.active.require_readable(bounds[:1])
         return await _fetch_all_pages(lambda after: self._delta_page(bounds, marker, after), room)
 
     async def _remote_delta(

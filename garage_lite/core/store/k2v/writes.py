@@ -133,7 +133,7 @@ class ItemWriter:
 
         async def write_one(partition: int, its: list[ItemWrite]) -> None:
             async with semaphore:
-                if self._tables.stores(partition):
+                if self._tables.active.stores(partition):
                     await self.insert_local(bucket, its)
                 else:
                     for part in _messages(its):
@@ -186,7 +186,7 @@ class ItemWriter:
         deletes = all(map(self._frees_space, writes[:WRITES_MAX]))
         limited = None if deletes else self._quotas.limited(bucket)
         async with self._quotas.reserving(limited, partial(self._growth, writes)):
-            await self._tables.write_local_first(compute, [bucket_exists(bucket)], deletes)
+            await self._tables.active.write_local_first(compute, (bucket_exists(bucket),), deletes)
         return done
 
     async def _growth(self, writes: Sequence[ItemWrite]) -> Growth:

@@ -226,7 +226,7 @@ async def _check_quota(
 
 async def stored_upload(tables: TableCoordinator, row: bytes) -> Upload:
     """Return the open or completed upload stored at `row`. Raises NoSuchUpload."""
-    stored = await tables.get_latest(row)
+    stored = await tables.active.get_latest(row)
     upload = Upload.decode(stored) if stored is not None else None
     if upload is None or upload.state not in (UploadState.OPEN, UploadState.COMPLETED):
         raise NoSuchUpload
@@ -242,7 +242,7 @@ async def _prepare_ordering(
     if not exclusive:
         return await tables.clock_to_exceed(prefix), None
     checks = [bucket_exists(bucket.id), *versioning_preconditions(bucket)]
-    return 0, await tables.prepare(prefix, checks)
+    return 0, await tables.active.prepare(prefix, checks)
 
 
 def _version_timestamp(
@@ -254,7 +254,7 @@ def _version_timestamp(
     """
     if upload.completed is not None:
         return upload.completed.timestamp
-    return storage.tables.version_timestamp(above, request.upload_id)
+    return storage.tables.active.version_timestamp(above, request.upload_id)
 
 
 def _digest_of(parts: Sequence[CompletedPart]) -> bytes:
@@ -306,7 +306,7 @@ async def _replay_result(
     newer = any(
         v.supersedes is not Supersedes.NONE and v.timestamp > done.timestamp for v in versions
     )
-    if not (mine or newer or storage.tables.known_absent(row)):
+    if not (mine or newer or storage.tables.active.known_absent(row)):
         return None
     version_id = mine[0].version_id if mine else NULL_VERSION_ID
     etag = f"{done.etag.hex()}-{done.parts}"

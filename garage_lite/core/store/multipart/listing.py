@@ -96,7 +96,7 @@ async def list_uploads(
     start = key_range.start(after.key if after else b"", inclusive=inclusive)
     if limit <= 0:
         return page
-    folded = tables.folded_reader() if delimiter else None
+    folded = tables.active.folded_reader() if delimiter else None
     if folded is None:
         resume: bytes | None = start
         while resume is not None and page.next is None:

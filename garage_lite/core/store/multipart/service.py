@@ -370,7 +370,7 @@ class Uploads:
 
     async def _abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
         row = upload_row(bucket, key, upload_id)
-        stored = await self._tables.get_latest(row)
+        stored = await self._tables.active.get_latest(row)
         upload = Upload.decode(stored) if stored is not None else None
         if upload is None or upload.state is UploadState.REMOVED:
             raise NoSuchUpload

@@ -2,7 +2,8 @@
 
 service         put, head, read and delete
 requests        request bodies and conditional headers
-commit          finding the current version and committing a new one
+lookup          finding the current version, or one by its id
+commit          committing a new version
 delete          batched deletion of keys and versions
 delete_events   the notification events of deletions
 quotas          admits writes to buckets that have a quota

@@ -18,7 +18,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.quotas import Growth
 from garage_lite.core.model.rowkeys import object_prefix
-from garage_lite.core.store.objects.commit import find
+from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.store.objects.writer import Storage
 
 _ATTEMPTS_MAX: Final = 16
@@ -46,7 +46,7 @@ async def set_attribute(
         changed = version._replace(attributes=attributes)
         limited = None if value is None else quotas.limited(bucket)
         async with quotas.reserving(limited, partial(_growth, version, changed)):
-            if await tables.rewrite_version(object_prefix(bucket, key), changed):
+            if await tables.active.rewrite_version(object_prefix(bucket, key), changed):
                 return changed
     raise OperationAborted
 

@@ -1,6 +1,6 @@
-"""Finds the current version of a key and commits new versions.
+"""Commits new versions of a key.
 
-Readers see only durable rows. A version is committed in one of two ways:
+A version is committed in one of two ways:
 
 - A plain write reads the newest timestamp from a quorum, takes a higher one, and writes to a
   quorum. It is thus ordered after every write and read that had ended before it began, whatever
@@ -18,7 +18,7 @@ core/store/objects/quotas.py admits a write to a bucket that has a quota.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol
@@ -32,12 +32,9 @@ from garage_lite.core.cluster.table.version_changes import (
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import (
     BucketClosing,
-    KeyIsDeleted,
-    NoSuchKey,
-    NoSuchVersion,
     VersioningChanged,
 )
-from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
 from garage_lite.core.model.object_lock.configuration import default_retention, may_hold_locks
 from garage_lite.core.model.object_lock.retention import with_default
@@ -48,7 +45,6 @@ from garage_lite.core.model.rowkeys import (
     bucket_state_row,
     object_prefix,
     object_row,
-    timestamp_from_text,
 )
 from garage_lite.core.model.vault import with_written
 from garage_lite.core.paxos import Prepared
@@ -64,8 +60,8 @@ from garage_lite.core.table.preconditions import (
     bucket_exists,
     versioning_known,
 )
-from garage_lite.core.table.schema import Update, View
-from garage_lite.core.table.version_history import decode_versions, rows_that_decide
+from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 
 
 class CommitFunction(Protocol):
@@ -100,7 +96,7 @@ class ExclusiveCommit(NamedTuple):
     succeed."""
 
     prepared: Prepared | None
-    """Result of `TableCoordinator.prepare` for the key, if it has already run."""
+    """Result of `Tables.prepare` for the key, if it has already run."""
     conditions: Sequence[Precondition]
     """Preconditions of the proposal. They also apply when another proposer finishes it."""
 
@@ -136,27 +132,26 @@ class VersionCommit:
         self._version = placed = ObjectVersion._make((stamp, *self._version[1:]))
         return [Update(object_row(self._prefix, stamp), placed.encode()), *self._companions(stamp)]
 
-    def _rows_at_clock(self, clock: int) -> list[Update]:
-        return self._rows_at(VersionTimestamp(clock, 0, self._version.timestamp.id))
-
     def _outdated(self) -> Outdated:
         sent = self._version.timestamp
-        return Outdated(None if self._tables.known_absent(object_row(self._prefix, sent)) else sent)
+        is_absent = self._tables.active.known_absent(object_row(self._prefix, sent))
+        return Outdated(None if is_absent else sent)
 
-    async def write(self, above: Awaitable[int] | None) -> ObjectVersion:
+    async def write(self, above: asyncio.Task[int] | None) -> ObjectVersion:
         """Commit by a plain write. Raises QuorumNotReached and the errors of the preconditions.
 
         `above` is a `clock_to_exceed` that started after this write began, if there is one.
         """
         tables = self._tables
-        if above is None and self._commit is None and tables.single_node:
+        if above is None and self._commit is None:
+            id_ = self._version.timestamp.id
             try:
-                await tables.write_small(self._rows_at_clock, self._checks)
+                await tables.active.write_small(self._prefix, id_, self._rows_at, self._checks)
             except VersioningChanged as changed:
                 raise self._outdated() from changed
             return self._version
         newest = await (above or tables.clock_to_exceed(self._prefix))
-        return await self.write_at(tables.version_timestamp(newest, self._version.id))
+        return await self.write_at(tables.active.version_timestamp(newest, self._version.id))
 
     async def write_at(self, stamp: VersionTimestamp) -> ObjectVersion:
         """Commit like `write`, with a timestamp that the write has already been given."""
@@ -172,7 +167,7 @@ class VersionCommit:
     ) -> ObjectVersion:
         """Commit by a compare-and-set, if `check` does not raise.
 
-        Raises the errors of `TableCoordinator.compare_and_set`. Also raises OperationAborted if
+        Raises the errors of `Tables.compare_and_set`. Also raises OperationAborted if
         another coordinator created the version with this id, or if it cannot be committed.
         """
         prepared, conditions = once or (None, None)
@@ -184,7 +179,7 @@ class VersionCommit:
                 return [*self._companions(stamp), *changes]
 
             function = AddVersion(self._version, check, companions, conditions)
-            self._version = await self._tables.compare_and_set(
+            self._version = await self._tables.active.compare_and_set(
                 self._prefix, function, checks, prepared
             )
 
@@ -211,71 +206,6 @@ def placeholder_timestamp(version: VersionId) -> VersionTimestamp:
     return VersionTimestamp(0, 0, version)
 
 
-def newest_live_version(rows: Sequence[tuple[bytes, bytes]]) -> ObjectVersion | None:
-    """Return the newest live version among the rows of one key. It may be a delete marker."""
-    alive = live_versions(decode_versions(rows))
-    return alive[0] if alive else None
-
-
-def live_version_by_id(
-    rows: Sequence[tuple[bytes, bytes]], version_id: str
-) -> ObjectVersion | None:
-    """Return the live version with the S3 version id `version_id`, or None."""
-    return version_by_id(live_versions(decode_versions(rows)), version_id)
-
-
-def version_by_id(versions: Iterable[ObjectVersion], version_id: str) -> ObjectVersion | None:
-    """Return the version with the S3 version id `version_id`. Tombstones are invisible to clients
-    and never match."""
-    for version in versions:
-        if version.version_id == version_id and not version.is_tombstone:
-            return version
-    return None
-
-
-def version_row_keys(prefix: bytes, version_id: str) -> list[bytes]:
-    """Return the row key for an S3 version id, as a list of at most one element.
-
-    The list is empty for an invalid id and for "null", which does not identify a row.
-    """
-    stamp = timestamp_from_text(version_id)
-    return [] if stamp is None else [object_row(prefix, stamp)]
-
-
-async def find(
-    tables: TableCoordinator, bucket: BucketId, key: bytes, version_id: str | None = None
-) -> ObjectVersion:
-    """Return the current version, or the one with the given id.
-
-    Raises NoSuchKey (KeyIsDeleted for a delete marker) or NoSuchVersion.
-    """
-    prefix = object_prefix(bucket, key)
-    if version_id is None:
-        version = tables.cached_version(prefix)
-        if version is None:
-            turn = tables.version_cache.generation
-            version = newest_live_version(await tables.versions(prefix))
-            if version is not None:
-                tables.version_cache.put(prefix, version, turn)
-    else:
-        version = live_version_by_id(
-            await tables.versions(prefix, version_row_keys(prefix, version_id)), version_id
-        )
-        if version is None:
-            raise NoSuchVersion
-    if version is None or version.is_tombstone:
-        raise NoSuchKey
-    if not version.has_data:
-        raise KeyIsDeleted(version.version_id, version.mtime_ms)
-    return version
-
-
-def current(view: View, bucket: BucketId, key: bytes) -> ObjectVersion | None:
-    """Return the current version in a view, or None if there is none or it is a delete marker."""
-    version = newest_live_version(rows_that_decide(view, object_prefix(bucket, key)))
-    return version if version is not None and version.has_data else None
-
-
 async def growth_by(tables: TableCoordinator, prefix: bytes, version: ObjectVersion) -> Growth:
     """Return what a new version of a key adds to its bucket's usage."""
     alive = live_versions(decode_versions(await tables.versions(prefix, ())))
@@ -292,7 +222,7 @@ async def commit_version(
     commit: CommitFunction | None = None,
     condition: WriteCondition | None = None,
     checks: Sequence[Precondition] = (),
-    above: Awaitable[int] | None = None,
+    above: asyncio.Task[int] | None = None,
     stamp: VersionTimestamp | None = None,
     once: ExclusiveCommit | None = None,
     reservation: Reservation | None = None,
@@ -360,18 +290,15 @@ async def _reserve(
     reservation: Reservation,
     prefix: bytes,
     version: ObjectVersion,
-    above: Awaitable[int] | None,
-) -> Awaitable[int] | None:
+    above: asyncio.Task[int] | None,
+) -> asyncio.Task[int] | None:
     """Reserve the version's part of the quota.
 
     Return `above`, or in a cluster a finished `clock_to_exceed` that shared the round trip.
     """
     reserving = reservation.set(partial(growth_by, tables, prefix, version))
-    if tables.single_node:
-        await reserving
-        return above
-    newest = asyncio.ensure_future(above or tables.clock_to_exceed(prefix))
-    await asyncio.gather(reserving, newest)
+    newest = above or tables.active.read_ahead(partial(tables.clock_to_exceed, prefix))
+    await (reserving if newest is None else asyncio.gather(reserving, newest))
     return newest
 
 
@@ -412,7 +339,5 @@ async def was_stored(
     may come to see a write that a single replica holds.
     """
     row = object_row(prefix, sent)
-    if tables.single_node:
-        return await tables.get(row) is not None
     state = Update(bucket_state_row(bucket.id), BucketState(bucket.versioning).encode())
-    return bool(await tables.scan_all_replicas(row, row + b"\x00", [state]))
+    return bool(await tables.active.scan_all_replicas(row, row + b"\x00", [state]))

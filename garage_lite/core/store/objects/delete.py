@@ -59,11 +59,8 @@ from garage_lite.core.model.vault import with_written
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
     growth_by,
-    live_version_by_id,
     placeholder_timestamp,
     reload_versioning,
-    version_by_id,
-    version_row_keys,
     was_stored,
 )
 from garage_lite.core.store.objects.lock.changes import remove_unless_locked
@@ -72,7 +69,12 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import rewritten_timestamp
 from garage_lite.core.table.preconditions import Precondition, versioning_known
 from garage_lite.core.table.schema import Update
-from garage_lite.core.table.version_history import decode_versions
+from garage_lite.core.table.version_history import (
+    decode_versions,
+    live_version_by_id,
+    version_by_id,
+    version_row_keys,
+)
 
 _BATCH_KEYS: Final = 64
 """Keys deleted per WAL record.
@@ -274,7 +276,9 @@ class _Deletion:
         """
         await self._start_period()
         prefixes = {index: object_prefix(self._bucket.id, one.key) for index, one in keys}
-        newest = await self._tables.newest_clocks([prefixes[i] for i in prefixes if i not in sent])
+        newest = await self._tables.active.newest_clocks(
+            [prefixes[i] for i in prefixes if i not in sent]
+        )
         hiding = await self._hiding(prefixes, newest) if self._reads_first else None
         markers: dict[int, ObjectVersion] = {}
         for index, wanted in keys:
@@ -285,7 +289,7 @@ class _Deletion:
             if index in sent:
                 marker = self._marker(wanted, rewritten_timestamp(sent[index]), sent[index])
             else:
-                stamp = self._tables.version_timestamp(newest.get(prefix, 0), self._new_id())
+                stamp = self._tables.active.version_timestamp(newest.get(prefix, 0), self._new_id())
                 marker = self._marker(wanted, stamp)
             markers[index] = marker
             results[index] = self._result_for_marker(marker)
@@ -299,14 +303,14 @@ class _Deletion:
             elif rows:
                 await self._write_rows(rows, prefixes, hiding)
             else:
-                await self._tables.barrier()
+                await self._tables.active.barrier()
         except VersioningChanged:
             if sent:
                 raise
             maybe_stored = {
                 index: markers[index].timestamp
                 for index, row in rows.items()
-                if not self._tables.known_absent(row.key)
+                if not self._tables.active.known_absent(row.key)
             }
             await self._rewrite_markers(keys, results, maybe_stored)
 
@@ -341,7 +345,7 @@ class _Deletion:
         first = {prefix: index for index, prefix in reversed([*prefixes.items()])}
 
         async def has_data(prefix: bytes) -> bool:
-            versions = self._tables.peek_versions(prefix)
+            versions = self._tables.active.peek_versions(prefix)
             if versions is None:
                 async with self._lookups:
                     versions = decode_versions(await self._tables.versions(prefix))
@@ -350,7 +354,7 @@ class _Deletion:
             alive = live_versions(versions)
             return bool(alive) and alive[0].has_data
 
-        found = await self._tables.read_each(has_data, first)
+        found = await self._tables.active.read_each(has_data, first)
         return set(compress(first.values(), found))
 
     async def _write_within_quota(
@@ -369,7 +373,7 @@ class _Deletion:
                 return await growth_by(self._tables, prefixes[index], marker)
 
         async def growth() -> Growth:
-            each = await self._tables.read_each(growth_of, sorted(others))
+            each = await self._tables.active.read_each(growth_of, sorted(others))
             size = sum(one.metadata_bytes + one.content_bytes for one in each)
             return Growth(0, size, sum(one.entries for one in each))
 
@@ -447,7 +451,7 @@ class _Deletion:
         await self._start_period()
         function = AddVersion(self._marker(wanted, placeholder_timestamp(self._new_id())), check)
         try:
-            marker = await self._tables.compare_and_set(prefix, function, self._checks)
+            marker = await self._tables.active.compare_and_set(prefix, function, self._checks)
         except _NothingThere:
             return _EMPTY_RESULT
         return self._result_for_marker(marker)
@@ -460,7 +464,7 @@ class _Deletion:
         name = self._storage.entropy.token(TIMESTAMP_BYTES)
         function = RemoveVersion(name, version_row_keys(prefix, version_id), choose)
         checks = [versioning_known(self._bucket)]
-        removed = await self._tables.compare_and_set(prefix, function, checks)
+        removed = await self._tables.active.compare_and_set(prefix, function, checks)
         return _result_for_removal(version_id, removed)
 
     async def _remove_unlocked(
@@ -499,7 +503,7 @@ class _Deletion:
                 changes.append(removal_of(prefix, version))
         await asyncio.gather(*(self._delete_if(*one, results) for one in locked))
         if not changes:
-            await self._tables.barrier()
+            await self._tables.active.barrier()
         elif may_hold_locks(self._bucket):
             await self._tables.write(changes, deletes_only=True, new=False)
         elif not await _remove_plainly(self._storage, self._bucket, changes):
@@ -509,7 +513,7 @@ class _Deletion:
     async def _look_up(self, targets: list[tuple[bytes, list[bytes]]]) -> list[Rows]:
         """Return the rows for each object prefix and its result of `version_row_keys`."""
         tables = self._tables
-        known = await tables.lookup_versions(
+        known = await tables.active.lookup_versions(
             self._bucket.id,
             [prefix for prefix, named in targets if not named],
             [key for _, named in targets for key in named],
@@ -524,7 +528,7 @@ class _Deletion:
                 # A row that is not found may still be undecided in Paxos.
                 return [(named[0], found)] if found else await tables.versions(prefix, named)
 
-        return await tables.read_each(rows_of, targets)
+        return await tables.active.read_each(rows_of, targets)
 
 
 def _result_for_removal(version_id: str, removed: ObjectVersion | None) -> DeleteResult:

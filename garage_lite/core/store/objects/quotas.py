@@ -83,7 +83,7 @@ class Quotas:
         tables = self._tables
         if tables.single_node:
             return await tables.usage.local(bucket)
-        replicas = tables.replicas(counter_row(bucket))
+        replicas = tables.active.replicas(counter_row(bucket))
         counters, reports, own = await asyncio.gather(
             read_counters(tables, bucket),
             tables.usage.of_majority(bucket, replicas),

@@ -24,7 +24,7 @@ from contextlib import ExitStack
 from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
-from garage_lite.core.cluster.table.prefetch import Row
+from garage_lite.core.cluster.table.scan import Row
 from garage_lite.core.errors import BlockMissing, ContentGone, DamagedRow, StorageFailed
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import (
@@ -266,7 +266,12 @@ def _prefetch_pages(storage: Storage, bucket: BucketId, data: DataId) -> asyncio
     """
     prefix = pages_prefix(bucket, data)
     is_local = any(_local_rows(storage, prefix, prefix))
-    task = None if is_local else storage.tables.prefetch(prefix)
+
+    async def read() -> None:
+        keys, values = await anext(storage.tables.scan(prefix, after_prefix(prefix)), ([], []))
+        storage.tables.prefetched.add(zip(keys, values, strict=True))
+
+    task = None if is_local else storage.tables.active.read_ahead(read)
     if task is not None:
         task.add_done_callback(_retrieve_exception)
     return task

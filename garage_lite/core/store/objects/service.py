@@ -32,7 +32,6 @@ from garage_lite.core.store.objects.checksums import MD5, digests_of
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
     commit_version,
-    find,
     growth_by,
     placeholder_timestamp,
 )
@@ -44,6 +43,7 @@ from garage_lite.core.store.objects.delete import (
 )
 from garage_lite.core.store.objects.delete_events import deletion_events
 from garage_lite.core.store.objects.lock import changes as object_lock
+from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.reader import (
     ByteStream,
@@ -238,7 +238,7 @@ class Objects:
         prefix = object_prefix(bucket.id, key)
         if short:
             # Sending a small body costs less than another round trip.
-            rows = await self._tables.versions_if_local(prefix)
+            rows = await self._tables.active.versions_if_local(prefix)
         else:
             rows = await self._tables.versions(prefix, ())
         if rows is None:
@@ -276,7 +276,7 @@ class Objects:
 
         In a cluster the lookups run concurrently.
         """
-        return await self._tables.read_each(lambda key: self._current(bucket, key), keys)
+        return await self._tables.active.read_each(lambda key: self._current(bucket, key), keys)
 
     async def _current(self, bucket: BucketId, key: bytes) -> ObjectVersion | None:
         try:
@@ -358,7 +358,7 @@ class Objects:
 
         `bypass` allows any change of a retention in governance mode. Raises ObjectLocked,
         NotAllowedHere (the bucket has no lock), InvalidArgument (the date has passed), and the
-        errors of `head` and `TableCoordinator.compare_and_set`.
+        errors of `head` and `Tables.compare_and_set`.
         """
         return await object_lock.set_retention(
             self._storage, bucket, key, version_id, retention, bypass

@@ -171,7 +171,7 @@ class DataWriter:
     ) -> None:
         self.data = data
         self.over_limit = False
-        """Set for a writer that only shares blocks. See `TableCoordinator.write`."""
+        """Set for a writer that only shares blocks. See `Tables.write`."""
         self._storage = storage
         self._bucket = bucket
         self._digests = digests
@@ -396,7 +396,7 @@ class DataWriter:
             # Tombstones of rejected writes must not use up the space that a full disk reserves for
             # deletions. A replica that has the pending row uses it by itself.
             is_stored = not await _failed(self._begun)
-            if not is_stored and tables.known_absent(self._row):
+            if not is_stored and tables.active.known_absent(self._row):
                 return
             if self._only_pipelined:
                 # Peers may have applied the commit although this node has not. If this node is
@@ -409,7 +409,7 @@ class DataWriter:
                 # The commit may have reached some replicas. If too many have applied it, the fence
                 # fails and the data stays.
                 not_done = Precondition(PreconditionKind.NOT_DONE, self._row)
-                await tables.fence(self._pending(PendingState.FENCED), not_done)
+                await tables.active.fence(self._pending(PendingState.FENCED), not_done)
             await tables.write([self._pending(PendingState.REMOVED)], deletes_only=is_stored)
         except DiskFull:
             log.debug("data %s of a refused upload is left for later", self.data.hex())

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from dataclasses import replace
 from typing import Final
 
@@ -75,43 +75,41 @@ class AbandonedWriteWorker:
             await asyncio.sleep(0)
 
     async def _remove_pending(self, key: bytes, pending: Pending) -> None:
-        if not self._tables.single_node:
-            fenced = replace(pending, state=PendingState.FENCED)
-            if not await self._fence(key, fenced.encode(), PreconditionKind.NOT_DONE):
-                return
-        removed = replace(pending, state=PendingState.REMOVED)
-        self._removed_count += await self._write(key, removed.encode())
+        fenced = replace(pending, state=PendingState.FENCED)
+        if await self._fence(key, fenced.encode(), PreconditionKind.NOT_DONE):
+            await self._remove(key, replace(pending, state=PendingState.REMOVED).encode())
 
     async def _abort(self, key: bytes, upload: Upload, removed: Upload) -> None:
-        if self._tables.single_node or await self._fence(
-            key, upload.encode(), PreconditionKind.NOT_COMPLETED
-        ):
-            self._removed_count += await self._write(key, removed.encode())
+        if await self._fence(key, upload.encode(), PreconditionKind.NOT_COMPLETED):
+            await self._remove(key, removed.encode())
 
     async def _fence(self, key: bytes, row: bytes, rule: PreconditionKind) -> bool:
-        """Write the fence and return whether a quorum has it.
+        """Write the fence and return whether it is in force.
 
         If so many replicas reject it that no quorum is possible, the commit has won and this node
         drops its fence.
         """
         try:
-            return await self._write(key, row, Precondition(rule, key))
+            return await _try(self._tables.active.fence(Update(key, row), Precondition(rule, key)))
         except CallerError:
-            await self._tables.drop_local(key)
+            await self._tables.rows.drop(key)
             return False
 
-    async def _write(self, key: bytes, row: bytes, *checks: Precondition) -> bool:
-        """Write the row. Return False if that is not possible now, so that the next scan retries
-        it."""
-        try:
-            await self._tables.write([Update(key, row)], checks=checks, deletes_only=True)
-        except Unavailable as error:
-            log.debug("lost data is left for later: %s", error)
-            return False
-        return True
+    async def _remove(self, key: bytes, row: bytes) -> None:
+        self._removed_count += await _try(self._tables.write([Update(key, row)], deletes_only=True))
 
     async def wait(self) -> None:
         await asyncio.sleep(CHECK_SECONDS)
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(freeform=(f"{self._removed_count} since the start",))
+
+
+async def _try(write: Awaitable[None]) -> bool:
+    """Await a write. Return False if it is not possible now, so that the next scan retries it."""
+    try:
+        await write
+    except Unavailable as error:
+        log.debug("lost data is left for later: %s", error)
+        return False
+    return True

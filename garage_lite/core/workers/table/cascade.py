@@ -17,7 +17,6 @@ The data of a replaced or unlisted part is then kept until every replica has res
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
@@ -43,7 +42,7 @@ from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger(__name__)
@@ -107,7 +106,7 @@ async def decide_fence(tables: TableCoordinator, key: bytes) -> CascadeAction:
         )
         await tables.write([Update(cause, removed)], deletes_only=True)
     except CallerError:
-        await tables.drop_local(cause)
+        await tables.rows.drop(cause)
     except Unavailable:
         return CascadeAction.WAIT
     return CascadeAction.DROP
@@ -131,7 +130,7 @@ async def settle(tables: TableCoordinator, key: bytes) -> None:
 
     def check_still_replica() -> None:
         # With a read quorum of one, a removed node may have read a write that only it has.
-        if not tables.stores(rowkeys.partition_of_row(cause)):
+        if not tables.active.stores(rowkeys.partition_of_row(cause)):
             raise Unavailable("this node no longer stores the version")
 
     if confirmations:
@@ -236,7 +235,7 @@ async def listed_on_any_replica(
     Each replica first stores `closing`, the rows that make it reject further completions.
     """
     prefix = rowkeys.part_lists_prefix(bucket, upload)
-    rows = await tables.scan_all_replicas(prefix, rowkeys.after_prefix(prefix), closing)
+    rows = await tables.active.scan_all_replicas(prefix, rowkeys.after_prefix(prefix), closing)
     return {part.data for _, value in rows if value for part in decode_part_list(value)}
 
 
@@ -306,11 +305,9 @@ class CascadeWorker:
         return BUSY
 
     async def wait(self) -> None:
-        try:
-            async with asyncio.timeout(LEASE_SECONDS if self._waiting else None):
-                await self._tables.wait_for_cascades()
-        except TimeoutError:
-            return
+        queued = self._tables.replica.cascades
+        if await wait_for_event(queued, LEASE_SECONDS if self._waiting else None):
+            queued.clear()
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(freeform=(f"{self._completed_count} since the start",))

@@ -23,12 +23,12 @@ from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.pages import ListEntry, VersionEntry, VersionListMarker
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.commit import (
+from garage_lite.core.store.objects.requests import ANY, WriteCondition
+from garage_lite.core.table.version_history import (
     live_version_by_id,
     newest_live_version,
     version_row_keys,
 )
-from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,

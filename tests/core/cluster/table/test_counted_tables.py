@@ -22,7 +22,7 @@ async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> 
     inline = bytes((Table.INLINE, 0)) + bytes(48)
     await tables.write([Update(inline, b"content")])
     assert await tables.get(inline) == b"content"
-    assert await tables.get_latest(inline) == b"content", "a node alone reads it at once"
+    assert await tables.active.get_latest(inline) == b"content", "a node alone reads it at once"
     assert await tables.with_prefix(inline) == [(inline, b"content")]
     batches = [batch async for batch in tables.scan(inline, inline + b"\x00")]
     assert batches == [([inline], [b"content"])]

@@ -107,7 +107,8 @@ class Quorum:
     def listing_reader(self, wanted: int) -> scan.ListingReader:
         return scan.ListingReader(self.read, wanted)
 
-    async def read(self, start: bytes, end: bytes, fold: Any, most: int, request: Any) -> Any:
+    async def read(self, query: scan.ListingQuery) -> Any:
+        start, end, fold, most, request = query
         self.reads += 1
         assert self.reads < 2000, "the listing makes no progress"
         responses = {}

@@ -124,7 +124,7 @@ async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.M
     """A part is re-uploaded between validation and commit. Its old data must not be referenced."""
     upload_id = await create(w)
     first = await put_part(w, upload_id, 1, pattern(3 * BLOCK))
-    compare_and_set, calls = w.tables.compare_and_set, 0
+    compare_and_set, calls = w.tables.active.compare_and_set, 0
 
     async def late(*arguments):
         nonlocal calls
@@ -134,7 +134,7 @@ async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.M
             await w.cascade()
         return await compare_and_set(*arguments)
 
-    monkeypatch.setattr(w.tables, "compare_and_set", late)
+    monkeypatch.setattr(w.tables.active, "compare_and_set", late)
     with pytest.raises(InvalidPart):
         await complete(w, upload_id, [CompletedPart(1, first.etag_text)])
     with pytest.raises(NoSuchKey):

@@ -12,7 +12,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import ATTRIBUTE
 from garage_lite.core.store.objects import attributes
-from garage_lite.core.store.objects.commit import find
+from garage_lite.core.store.objects.lookup import find
 from tests.core.store.world import World, pattern
 
 SIZES = [90, 2100]

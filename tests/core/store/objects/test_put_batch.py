@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
-from unittest.mock import AsyncMock, PropertyMock, patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -24,6 +24,7 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from tests.core.store.world import Bytes, World
+from tests.core.tables_on_disk import as_if_in_a_cluster
 
 KEYS = [b"key %d" % number for number in range(10)]
 
@@ -190,7 +191,7 @@ async def test_a_node_that_is_no_longer_alone_sends_each_to_its_quorum(w: World)
     single, *waiting = begin_all(w, KEYS[:3])
     await asyncio.sleep(0)
     with (
-        patch.object(type(w.tables), "single_node", PropertyMock(return_value=False)),
+        as_if_in_a_cluster(w.tables),
         patch.object(QuorumTables, "write", AsyncMock()) as quorum_write,
     ):
         await asyncio.gather(*waiting)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.errors import (
     BadDigest,
@@ -29,6 +29,7 @@ from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.version_history import rows_that_decide
 from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.tables_on_disk import as_if_in_a_cluster
 
 SIZES = [0, 1, 100, 101, BLOCK - 1, BLOCK, BLOCK + 1, 5 * BLOCK, 7 * BLOCK + 13]
 
@@ -64,11 +65,10 @@ async def test_several_keys_at_once(w: World, alone: bool, monkeypatch: pytest.M
     async def read_locally(_, prefix, named=None):
         return rows_that_decide(w.tables.durable(), prefix, named)
 
-    if not alone:
-        # The cluster path runs, but its quorum reads are served by this node alone.
-        monkeypatch.setattr(TableCoordinator, "single_node", False)
-        monkeypatch.setattr(QuorumTables, "versions", read_locally)
-    first, second, third = await w.objects.heads(w.bucket.id, [b"a", b"b", b"c"])
+    # The cluster path runs, but its quorum reads are served by this node alone.
+    monkeypatch.setattr(QuorumTables, "versions", read_locally)
+    with nullcontext() if alone else as_if_in_a_cluster(w.tables):
+        first, second, third = await w.objects.heads(w.bucket.id, [b"a", b"b", b"c"])
     assert first is not None and first.size == 1
     assert second is None
     assert third == version

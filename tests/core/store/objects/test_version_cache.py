@@ -1,4 +1,4 @@
-"""Tests that the version cache always matches the rows, and caches nothing in a cluster."""
+"""Tests that the version cache always matches the rows. For clusters, see test_conformance.py."""
 
 from __future__ import annotations
 
@@ -7,23 +7,17 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.cluster.table.version_cache import VersionCache
+from garage_lite.core.cluster.table import single_node
 from garage_lite.core.errors import NoSuchKey
-from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import object_prefix, object_row
-from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.objects.commit import newest_live_version
+from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.table.version_history import rows_that_decide
+from garage_lite.core.table.version_history import newest_live_version, rows_that_decide
 from tests.core.store.world import World
 
 
@@ -41,7 +35,7 @@ def said(w: World, key: bytes) -> ObjectVersion | None:
 
 
 def remembered(w: World, key: bytes) -> ObjectVersion | None:
-    return w.tables.version_cache.get(object_prefix(w.bucket.id, key))
+    return w.tables.active._current.get(object_prefix(w.bucket.id, key))
 
 
 async def test_what_was_read_is_remembered_until_it_changes(w: World) -> None:
@@ -91,41 +85,20 @@ async def test_it_is_what_the_rows_say_whoever_writes_meanwhile(w: World) -> Non
     assert hits > 20
 
 
-def lookup() -> Lookup:
-    return Lookup(LayoutHistory.fresh(Parameters(1)), Consistency.CONSISTENT)
-
-
-async def test_nothing_is_kept_where_others_may_write(w: World) -> None:
+async def test_a_layout_change_empties_it(w: World) -> None:
+    """Partitions that are handed off are dropped without a notification for each row."""
     version = await w.put(b"key", b"")
-    prefix = object_prefix(w.bucket.id, b"key")
-    layout, alone = SimpleNamespace(lookup=lookup()), False
-    current = VersionCache(layout, lambda lookup: alone, bytes_max=3000)
-
-    def keep(turn: int) -> ObjectVersion | None:
-        current.put(prefix, version, turn)
-        return current.get(prefix)
-
-    assert current.get(prefix) is None
-    assert keep(current.generation) is None, "a cluster"
-    layout.lookup, alone = lookup(), True
-    assert current.get(prefix) is None
-    before = current.generation
-    assert keep(before) == version
-    layout.lookup = lookup()
-    assert current.get(prefix) is None, "others may have written under the layout before"
-    assert keep(before) is None, "read before that"
-    assert keep(current.generation) == version
-    current.invalidate(object_row(prefix, version.timestamp))
-    assert current.get(prefix) is None
-    layout.lookup, alone = lookup(), False
-    assert keep(current.generation) is None
+    assert await w.objects.head(w.bucket.id, b"key") == version == remembered(w, b"key")
+    await w.tables.layout.use_single_node(10**9)
+    assert remembered(w, b"key") is None
 
 
-async def test_it_takes_no_more_room_than_it_may(w: World) -> None:
-    layout = SimpleNamespace(lookup=lookup())
-    current = VersionCache(layout, lambda lookup: True, bytes_max=3 * 1024)
-    version = await w.put(b"key", b"")
-    current.get(b"")
-    for number in range(10):
-        current.put(b"%d" % number, version, current.generation)
-    assert [n for n in range(10) if current.get(b"%d" % n) is not None] == [7, 8, 9]
+async def test_it_takes_no_more_room_than_it_may(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(single_node, "MEMORY_VERSIONS", 3 * 1024)
+    async with World(tmp_path) as w:
+        for number in range(10):
+            await w.put(b"%d" % number, b"")
+            await w.objects.head(w.bucket.id, b"%d" % number)
+        assert [n for n in range(10) if remembered(w, b"%d" % n) is not None] == [7, 8, 9]

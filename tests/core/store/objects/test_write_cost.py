@@ -20,6 +20,7 @@ from garage_lite.core.store.objects import writer
 from garage_lite.core.store.objects.requests import WriteCondition
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, pattern
+from tests.core.tables_on_disk import as_if_in_a_cluster
 from tests.waiting import until_async
 
 CONTENT = pattern(BLOCK // 2)
@@ -131,9 +132,8 @@ async def test_staged_rows_stay_on_a_node_that_joins_a_cluster(w, monkeypatch):
     async with w.storage.data_writer(w.bucket.id, bytes(16)) as attempt:
         await attempt.add(CONTENT)
         await attempt.end()
-        with monkeypatch.context() as patching:
+        with monkeypatch.context() as patching, as_if_in_a_cluster(w.tables):
             patching.setattr(w.blocks._layout, "single_node", False)
-            patching.setattr(w.tables._layout, "single_node", False)
             await attempt.commit([], by=quorum_write)
     assert not sent and w.files.has(HASH)
     assert [await w.count(table) for table in (Table.PENDING, Table.PAGE)] == [1, 1]

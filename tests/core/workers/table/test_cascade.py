@@ -190,7 +190,7 @@ async def test_data_that_is_being_read_is_eaten_when_the_reader_lets_go(tmp_path
 async def test_a_writer_that_goes_away_leaves_no_listener_in_the_dark(tmp_path: Path) -> None:
     world = await TablesOnDisk.open(tmp_path / "meta")
     heard: list[bytes] = []
-    world.tables.on_applied(lambda key, value: heard.append(key))
+    world.tables.replica.listen(lambda key, value: heard.append(key))
     key = rowkeys.catalog_row(Table.BUCKET, BUCKET)
     write = asyncio.create_task(world.tables.write([Update(key, Bucket(BUCKET, 1).encode())]))
     for _ in range(5):

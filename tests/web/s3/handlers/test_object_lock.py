@@ -154,7 +154,7 @@ async def test_a_stale_change_of_tags_does_not_undo_an_extension(w):
     stale = await w.objects.head(w.settings.id, b"k")
     await w.retain(version, "COMPLIANCE", LATER)
     tagged = stale._replace(attributes=stale.attributes.set("tags", [["a", "b"]], 1 << 60))
-    assert await w.tables.rewrite_version(object_prefix(w.settings.id, b"k"), tagged)
+    assert await w.tables.active.rewrite_version(object_prefix(w.settings.id, b"k"), tagged)
     assert await w.lock() == ("COMPLIANCE", LATER, None)
 
 

@@ -43,8 +43,8 @@ from garage_lite.core.model.vault import (
     written_ms,
 )
 from garage_lite.core.store.catalog.bucket_rows import stored_bucket
-from garage_lite.core.store.objects.commit import find
 from garage_lite.core.store.objects.lock.vault import require_ended, retention_by, successor_of
+from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import VersionUpdate, update_name
 from garage_lite.core.table.preconditions import version_included
@@ -154,7 +154,7 @@ async def remove_unless_locked(
     A lifecycle rule passes `noncurrent_ms`. The version is then left unless that period and its
     retention have passed in running time, which a wrong clock at a restart does not shorten.
     Return whether this call removed it. Raises ObjectLocked, the errors of `is_wanted`, and those
-    of `TableCoordinator.compare_and_set`.
+    of `Tables.compare_and_set`.
     """
     for _ in range(_SUCCESSOR_TRIES):
         with suppress(_SuccessorRemoved):
@@ -262,7 +262,7 @@ async def _update(
     name = update_name(rows[0], storage.entropy.token(TIMESTAMP_BYTES))
     function = UpdateVersion(name, rows, update, deletes_only)
     checks = [version_included(row) for row in rows]
-    return await storage.tables.compare_and_set(prefix, function, checks)
+    return await storage.tables.active.compare_and_set(prefix, function, checks)
 
 
 def _existing(version: ObjectVersion | None) -> ObjectVersion:
