@@ -19,7 +19,13 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import DiskFull, StorageFailed
 from garage_lite.core.limits import NOTIFICATION_QUEUE_MAX
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.notifications.events import QUEUES_ROW, Event, Origin, Queues, event_row
+from garage_lite.core.model.notifications.events import (
+    QUEUES_ROW,
+    Event,
+    EventOrigin,
+    Queues,
+    event_row,
+)
 from garage_lite.core.model.notifications.rules import EventName, matching, rules_of, target_of
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import Clock
@@ -27,7 +33,7 @@ from garage_lite.core.table.schema import Change, Removal, Update
 
 log = logging.getLogger(__name__)
 
-ORIGIN: Final[ContextVar[Origin]] = ContextVar("origin", default=Origin())  # noqa: B039
+ORIGIN: Final[ContextVar[EventOrigin]] = ContextVar("origin", default=EventOrigin())  # noqa: B039
 """The S3 request that the current task serves. It is set only for buckets that have rules."""
 RECORD_EVENTS: Final = 128
 """Events added or removed per WAL record."""

@@ -43,7 +43,7 @@ class Queues(NamedTuple):
         return cls({name: (first, end) for name, (first, end) in spans.items()}, dropped)
 
 
-class Origin(NamedTuple):
+class EventOrigin(NamedTuple):
     """The S3 request that caused an event. The console and lifecycle rules leave it empty."""
 
     access_key: str = ""
@@ -62,7 +62,7 @@ class Event(NamedTuple):
     version_id: str | None
     size: int | None
     etag: str | None
-    origin: Origin
+    origin: EventOrigin
 
     def encode(self) -> bytes:
         return encode(TAG, [*self[:-1], list(self.origin)])
@@ -71,7 +71,7 @@ class Event(NamedTuple):
     @row_decoder
     def decode(cls, data: bytes) -> Event:
         event = cls(*decode(data, TAG))
-        return event._replace(origin=Origin(*event.origin))
+        return event._replace(origin=EventOrigin(*event.origin))
 
 
 def event_message(event: Event, region: str, host_id: str) -> dict[str, Any]:

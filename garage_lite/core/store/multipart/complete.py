@@ -79,7 +79,7 @@ from garage_lite.core.store.objects.commit import (
     versioning_preconditions,
 )
 from garage_lite.core.store.objects.quotas import read_counters
-from garage_lite.core.store.objects.requests import Origin, WriteCondition
+from garage_lite.core.store.objects.requests import ImportOrigin, WriteCondition
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.preconditions import (
     Precondition,
@@ -114,7 +114,7 @@ class CompleteRequest:
     size: int | None = None
     """Value of the x-amz-mp-object-size header."""
     guard: WriteCondition | None = None
-    origin: Origin | None = None
+    origin: ImportOrigin | None = None
     """If given, its ETag must count the parts correctly."""
     writer: str | None = None
     """See `with_writer`."""

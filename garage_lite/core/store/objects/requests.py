@@ -145,7 +145,7 @@ class Body(Protocol):
         ...
 
 
-class Origin(NamedTuple):
+class ImportOrigin(NamedTuple):
     """What an imported version keeps from another server.
 
     Versions are ordered by their timestamps and never by `mtime_ms`, so an imported version is the
@@ -177,6 +177,6 @@ class PutRequest(NamedTuple):
     """Whether to encrypt with SSE-S3 even if the bucket does not do so by default."""
     event: EventName = EventName.PUT
     """The name under which notifications report the new version."""
-    origin: Origin | None = None
+    origin: ImportOrigin | None = None
     writer: str | None = None
     """See `with_writer`."""

@@ -25,7 +25,7 @@ from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest, Uploads
 from garage_lite.core.store.objects.commit import commit_version, placeholder_timestamp
-from garage_lite.core.store.objects.requests import Origin, PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.tasks import gather_or_cancel
@@ -125,7 +125,9 @@ class VersionWriter:
         self._key = entry.key.encode()
         self._transfer = transfer
         self._check = EtagCheck(entry, transfer, is_enforced=target.enforce_etags)
-        self._origin = Origin(min(max(entry.mtime_ms, 0), MTIME_MS_MAX), parse_etag(entry.etag))
+        self._origin = ImportOrigin(
+            min(max(entry.mtime_ms, 0), MTIME_MS_MAX), parse_etag(entry.etag)
+        )
 
     async def write(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
         """Make the entry the current version if `guard` holds. Raises TransferError."""

@@ -10,7 +10,7 @@ from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX
 from garage_lite.core.model.access.parser import too_large
 from garage_lite.core.model.access.settings import policy_of
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.notifications.events import Origin
+from garage_lite.core.model.notifications.events import EventOrigin
 from garage_lite.core.model.notifications.rules import rules_of
 from garage_lite.core.model.object_lock.configuration import retention_in
 from garage_lite.core.store.bucket_config import BucketConfig
@@ -115,4 +115,4 @@ def record_origin(request: S3Request) -> None:
     if rules_of(request.bucket):
         address = request.environment.origin(request.connection, request.header).address
         key = "" if request.is_anonymous else request.verified.key.id
-        ORIGIN.set(Origin(key, address or "", request.request_id))
+        ORIGIN.set(EventOrigin(key, address or "", request.request_id))
