@@ -12,6 +12,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from garage_lite.config import Config
@@ -170,11 +171,14 @@ async def running_node(
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
-        features = FeatureGate(layout, peers, state)
+        features = FeatureGate(
+            layout, peers, state, partial(_is_on_trial, peers, key.node, platform.update_final)
+        )
         stop.push_async_callback(features.close)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
-            _connect_trials(features, peers, platform.update_final)
+            if (final := platform.update_final) is not None:
+                peers.publish_fact(TRIAL_FACT, lambda: not final.is_set())
         block_files = await _open_blocks(
             config, platform, metadata, replica, state, layout, pack_bytes
         )
@@ -185,9 +189,17 @@ async def running_node(
         )
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         await _report_repairs(metadata, losses, clock)
-        tracker = LossTracker(losses, metadata, state, layout, recovering, clock)
+        tracker = LossTracker(
+            losses,
+            metadata,
+            state,
+            layout,
+            recovering,
+            clock,
+            partial(_peer_has_lost_rows, peers, layout),
+        )
         stop.push_async_callback(tracker.stopped, watch_changes(replica))
-        _connect_losses(tracker, block_files.space, layout, peers)
+        _connect_losses(tracker, block_files.space, peers)
         gossip = LayoutGossip(layout, cluster)
         tables = build_tables(
             replica, layout, cluster, clock, entropy, recovering, gossip.exchange_with
@@ -486,15 +498,16 @@ async def _report_repairs(metadata: MetadataStore, losses: LossRecord, clock: Cl
     )
 
 
-def _connect_losses(
-    losses: LossTracker, space: StorageSpace, layout: ClusterLayout, peers: Peers
-) -> None:
+def _connect_losses(losses: LossTracker, space: StorageSpace, peers: Peers) -> None:
     space.has_loss = lambda: losses.is_in_doubt
     if isinstance(peers, Mesh):
         peers.publish_fact(LOSS_FACT, lambda: losses.has_lost_rows)
-        losses.peer_has_lost_rows = lambda: any(
-            peers.facts_of(node).get(LOSS_FACT) is True for node in layout.lookup.nodes
-        )
+
+
+def _peer_has_lost_rows(peers: Peers, layout: ClusterLayout) -> bool:
+    return isinstance(peers, Mesh) and any(
+        peers.facts_of(node).get(LOSS_FACT) is True for node in layout.lookup.nodes
+    )
 
 
 async def _start_losses(
@@ -562,15 +575,12 @@ def _connect_space(
     space.has_old_peers = lambda: not features.supports(Feature.EARLY_DELETION)
 
 
-def _connect_trials(features: FeatureGate, mesh: Mesh, final: asyncio.Event | None) -> None:
-    def is_on_trial(node: NodeId) -> bool:
-        if node == mesh.key.node:
-            return final is not None and not final.is_set()
-        return mesh.facts_of(node).get(TRIAL_FACT) is True
-
-    features.is_on_trial = is_on_trial
-    if final is not None:
-        mesh.publish_fact(TRIAL_FACT, lambda: not final.is_set())
+def _is_on_trial(peers: Peers, own: NodeId, final: asyncio.Event | None, node: NodeId) -> bool:
+    if not isinstance(peers, Mesh):
+        return False
+    if node == own:
+        return final is not None and not final.is_set()
+    return peers.facts_of(node).get(TRIAL_FACT) is True
 
 
 def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:

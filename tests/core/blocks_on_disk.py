@@ -95,9 +95,17 @@ async def open_packed(files, directories, replica, state, clock, entropy, option
     """Open the block store as a node does. Without `packs`, it writes a file for each block."""
     index = PackIndex(replica, clock)
     store = await PackedBlocks.open(files, directories, state, index, entropy, options)
+    allow_freeing(store)
     if packs:
         await store.enable_packs()
     return store
+
+
+def allow_freeing(store):
+    """Answer compaction's checks as the workers of a healthy node would."""
+    compaction = store.compaction
+    compaction.is_held = compaction.is_in_doubt = lambda: False
+    compaction.is_needed = lambda _: False
 
 
 class UnusedReplica:

@@ -23,7 +23,7 @@ async def lone_keyring(directory, replica, tables, clock, node):
         SharedSettings(tables, await CatalogCache.load(tables)),
         cluster,
         layout,
-        FeatureGate(layout, cluster.peers, NodeState(replica, clock)),
+        FeatureGate(layout, cluster.peers, NodeState(replica, clock), lambda _: False),
         clock,
         SystemEntropy(),
     )

@@ -13,6 +13,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemClock, SystemEntropy
+from tests.core.blocks_on_disk import allow_freeing
 
 
 @asynccontextmanager
@@ -33,6 +34,7 @@ async def packed_blocks(
             entropy,
             BlockOptions(**{"reserve_bytes": 0, **options}),
         )
+        allow_freeing(store)
         try:
             if packs:
                 await store.enable_packs()

@@ -357,7 +357,9 @@ class _Client:
                 await self.put("vault", key, 5000)
         plain, copy = self.bucket("plain"), f"copy/{tag}".encode()
         source = Name(plain.id, f"block/{tag}/00".encode(), "null")
-        await self._node.copies.copy_object(CopyRequest(CopySource(*source[:2]), plain, copy))
+        await self._node.copies.copy_object(
+            CopyRequest(CopySource(*source[:2], authorize=None), plain, copy)
+        )
         self.objects[source._replace(key=copy)] = self.objects[source]
 
     async def replace_some(self) -> None:

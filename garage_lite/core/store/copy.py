@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -95,8 +95,9 @@ class CopySource:
     version_id: str | None = None
     condition: ReadCondition | None = None
     customer_key: CustomerKey | None = None
-    authorize: Callable[[ObjectVersion], None] | None = None
-    """Raises AccessDenied if the requester may not read the version that was found."""
+    authorize: Callable[[ObjectVersion], None] | None = field(kw_only=True)
+    """Raises AccessDenied if the requester may not read the version that was found. None is for
+    the administrator."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,7 +40,9 @@ async def copy(
     condition: ReadCondition | None = None,
     **more: object,
 ) -> ObjectVersion:
-    wanted = CopySource(w.bucket.id, source, condition=condition, customer_key=source_key)
+    wanted = CopySource(
+        w.bucket.id, source, condition=condition, customer_key=source_key, authorize=None
+    )
     version, _ = await w.copies.copy_object(
         CopyRequest(wanted, w.bucket, target, **more)  # type: ignore[arg-type]
     )
@@ -51,7 +53,7 @@ async def copy_part(
     w: World, upload_id: VersionId, number: int, source: bytes, *span: int
 ) -> CompletedPart:
     first, last = span or (None, None)
-    wanted = CopySource(w.bucket.id, source)
+    wanted = CopySource(w.bucket.id, source, authorize=None)
     request = CopyPartRequest(wanted, w.bucket, b"key", upload_id, number, first, last)
     part = await w.copies.copy_part(request, await w.copies.source_of_part(request))
     return CompletedPart(number, part.etag_text)
@@ -251,7 +253,9 @@ async def test_an_encrypted_part_shares_nothing(w: World) -> None:
     source = await w.put(b"a", WHOLE)
     files = len(w.stored())
     upload_id = await create(w, customer_key=KEY)
-    request = CopyPartRequest(CopySource(w.bucket.id, b"a"), w.bucket, b"key", upload_id, 1)
+    request = CopyPartRequest(
+        CopySource(w.bucket.id, b"a", authorize=None), w.bucket, b"key", upload_id, 1
+    )
     with pytest.raises(NotAllowedHere):
         await w.copies.copy_part(request, source)
     await w.copies.copy_part(replace(request, customer_key=KEY), source)
@@ -260,7 +264,9 @@ async def test_an_encrypted_part_shares_nothing(w: World) -> None:
 
 async def test_a_part_whose_source_has_gone_leaves_nothing(w: World) -> None:
     source = await w.put(b"a", WHOLE)
-    request = CopyPartRequest(CopySource(w.bucket.id, b"a"), w.bucket, b"key", await create(w), 1)
+    request = CopyPartRequest(
+        CopySource(w.bucket.id, b"a", authorize=None), w.bucket, b"key", await create(w), 1
+    )
     await w.objects.delete(w.bucket, b"a")
     await w.cascade()
     with pytest.raises(Unavailable):

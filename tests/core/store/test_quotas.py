@@ -131,7 +131,7 @@ async def test_parts_count(w: World, size: int) -> None:
 async def test_copies_and_copied_parts_count(w: World) -> None:
     await limit(w)
     version = await w.put(b"source", pattern(10_000))
-    source, id_ = CopySource(w.bucket.id, b"source"), await create(w)
+    source, id_ = CopySource(w.bucket.id, b"source", authorize=None), await create(w)
 
     def copy_part(number: int):
         return w.copies.copy_part(CopyPartRequest(source, w.bucket, b"key", id_, number), version)

@@ -84,7 +84,7 @@ class Model:
         self.objects.pop(key, None)
 
     async def copy(self, key: bytes) -> None:
-        source = CopySource(self.w.bucket.id, key)
+        source = CopySource(self.w.bucket.id, key, authorize=None)
         request = CopyRequest(source, self.w.bucket, key, headers=(("x-amz-meta-n", "1"),))
         try:
             await self.w.copies.copy_object(request)

@@ -51,7 +51,9 @@ async def put_if(node: Node, bucket: Bucket) -> None:
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
-    await node.copies.copy_object(CopyRequest(CopySource(BUCKET.id, b"source"), bucket, KEY))
+    await node.copies.copy_object(
+        CopyRequest(CopySource(BUCKET.id, b"source", authorize=None), bucket, KEY)
+    )
 
 
 async def begin_upload(node: Node, bucket: Bucket) -> None:

@@ -178,7 +178,9 @@ def test_conditional_deletes_complete_and_copy() -> None:
         again = await at(cluster, 1, lambda node: node.uploads.complete(complete))
         assert again == done
 
-        copy = CopyRequest(CopySource(BUCKET.id, b"key"), BUCKET, b"key", (), guard=ABSENT)
+        copy = CopyRequest(
+            CopySource(BUCKET.id, b"key", authorize=None), BUCKET, b"key", (), guard=ABSENT
+        )
         with pytest.raises(GarageLiteError) as refused:
             await at(cluster, 1, lambda node: node.copies.copy_object(copy))
         assert isinstance(refused.value, PreconditionFailed)

@@ -49,7 +49,7 @@ def test_i38_what_comes_last_wins_over_a_clock_that_is_ahead(last: str, size: st
                 assert await seen(cluster) == [b"2" * SIZES[size]] * 3
             case "copy":
                 headers = (("content-type", "text/changed"),)
-                copy = CopyRequest(CopySource(BUCKET.id, KEY), BUCKET, KEY, headers)
+                copy = CopyRequest(CopySource(BUCKET.id, KEY, authorize=None), BUCKET, KEY, headers)
                 await at(cluster, 1, lambda node: node.copies.copy_object(copy))
                 for number in range(3):
                     copied = await at(cluster, number, lambda n: n.objects.head(BUCKET.id, KEY))

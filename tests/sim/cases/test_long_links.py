@@ -74,7 +74,7 @@ def test_a_copy_of_many_parts() -> None:
         parts = (part(cluster, 0, upload, *one) for one in enumerate(bodies, 1))
         await complete(cluster, 0, upload, *await asyncio.gather(*parts))
         await asyncio.sleep(2)
-        copy = CopyRequest(CopySource(BUCKET.id, KEY), BUCKET, b"copy")
+        copy = CopyRequest(CopySource(BUCKET.id, KEY, authorize=None), BUCKET, b"copy")
         await within(6, cluster, lambda node: node.copies.copy_object(copy))
         assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
 
@@ -84,7 +84,9 @@ def test_a_copy_of_many_parts() -> None:
 def test_a_copied_part_does_not_cross_the_lines_again() -> None:
     async def test(cluster: Cluster) -> None:
         await at(cluster, 2, lambda node: put_many(node, 1, 20 << 20))
-        request = CopyPartRequest(CopySource(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
+        request = CopyPartRequest(
+            CopySource(BUCKET.id, b"0", authorize=None), BUCKET, KEY, await begun(cluster), 1
+        )
         source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
         cluster.network.link_conditions.bytes_per_second = 1e6
         await within(3, cluster, lambda node: node.copies.copy_part(request, source))

@@ -121,7 +121,9 @@ class Client:
         content = self._keys[source].acked
         if content is not None:
             async with self._keys[key].becoming(content):
-                request = CopyRequest(CopySource(self._bucket.id, source), self._bucket, key)
+                request = CopyRequest(
+                    CopySource(self._bucket.id, source, authorize=None), self._bucket, key
+                )
                 await self._node.copies.copy_object(request)
 
     async def _delete(self, key: bytes) -> None:

@@ -108,12 +108,12 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
     await cost("put 100 KB", lambda node: put(node, b"middle", 100_000))
     assert len(await cost("get 100 KB", lambda node: get(node, b"middle"), by=1)) == 100_000
     await cost("head", lambda node: node.objects.head(BUCKET.id, b"small"))
-    copy = CopyRequest(CopySource(BUCKET.id, b"small"), BUCKET, b"copied")
+    copy = CopyRequest(CopySource(BUCKET.id, b"small", authorize=None), BUCKET, b"copied")
     await cost("copy 1 KB", lambda node: node.copies.copy_object(copy))
     page = await cost("list", lambda node: node.listing.objects(BUCKET.id))
     assert [entry.key for entry in page.entries] == [b"copied", b"middle", b"small"]
 
-    copy = CopyRequest(CopySource(BUCKET.id, b"middle"), BUCKET, b"copied")
+    copy = CopyRequest(CopySource(BUCKET.id, b"middle", authorize=None), BUCKET, b"copied")
     await cost("copy 100 KB", lambda node: node.copies.copy_object(copy))
 
     create = CreateUploadRequest(BUCKET, b"parts", "GK1")
@@ -244,7 +244,9 @@ async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
             part = PartRequest(BUCKET, b"parts", upload, number, Bytes(content, 1 << 20))
             claims.append(CompletedPart(number, (await put_part(node, part)).etag_text))
         await node.uploads.complete(CompleteRequest(BUCKET, b"parts", upload, claims))
-        await node.copies.copy_object(CopyRequest(CopySource(BUCKET.id, b"parts"), BUCKET, b"run"))
+        await node.copies.copy_object(
+            CopyRequest(CopySource(BUCKET.id, b"parts", authorize=None), BUCKET, b"run")
+        )
 
     await far.cluster.nodes[holder].run(store)
     other = next(n.number for n in far.cluster.nodes if n.number != holder and not stored_blocks(n))

@@ -81,7 +81,7 @@ def writes(node, bucket):
         return lambda key: node.objects.put(PutRequest(bucket, key, Bytes(body)))
 
     def copying(source):
-        request = CopyRequest(CopySource(bucket.id, source), bucket, b"")
+        request = CopyRequest(CopySource(bucket.id, source, authorize=None), bucket, b"")
         return lambda key: node.copies.copy_object(replace(request, key=key))
 
     async def complete(key):

@@ -191,7 +191,7 @@ class Client:
 
         async def copy(node: Node) -> int:
             request = CopyRequest(
-                CopySource(self.bucket.id, source.encode()),
+                CopySource(self.bucket.id, source.encode(), authorize=None),
                 self.bucket,
                 target.encode(),
                 headers=(),
@@ -215,7 +215,7 @@ class Client:
         async def parts(node: Node) -> tuple[int, CompleteRequest]:
             key = target.encode()
             upload, _ = await node.uploads.create(CreateUploadRequest(self.bucket, key, "GK"))
-            named = CopySource(self.bucket.id, source.encode())
+            named = CopySource(self.bucket.id, source.encode(), authorize=None)
             whole = CopyPartRequest(named, self.bucket, key, upload, 1)
             version = await node.copies.source_of_part(whole)
             cut, claims = self.random.randrange(1, version.size), []

@@ -53,7 +53,9 @@ async def put_if(node: Node, bucket: Bucket) -> None:
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
-    await node.copies.copy_object(CopyRequest(CopySource(bucket.id, b"other"), bucket, KEY))
+    await node.copies.copy_object(
+        CopyRequest(CopySource(bucket.id, b"other", authorize=None), bucket, KEY)
+    )
 
 
 async def complete(node: Node, bucket: Bucket) -> None:

@@ -130,7 +130,9 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         HERE,
         b"b" * 16,
         layout=layout,
-        losses=LossTracker(record, disk.store, state, layout, sync.recovering, disk.clock),
+        losses=LossTracker(
+            record, disk.store, state, layout, sync.recovering, disk.clock, lambda: False
+        ),
         marks=HighWaterMarks(files, meta, directories, disk.store),
         scrub=False,
         minute_of_day=lambda now_us: 0,
@@ -141,7 +143,8 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     for_jobs = JobServices(
         catalog, Listing(tables), objects, copies, Uploads(storage), disk.clock, entropy
     )
-    features = FeatureGate(layout, NoPeers(), state)
+    disk.store.has_unaccepted_loss = lambda: record.unaccepted is not None
+    features = FeatureGate(layout, NoPeers(), state, lambda _: False)
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,

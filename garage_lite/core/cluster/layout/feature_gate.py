@@ -54,7 +54,13 @@ class FeatureGate:
     Create it before the first peer connects, and close it before the state store closes.
     """
 
-    def __init__(self, layout: ClusterLayout, peers: Peers, state: StateStore) -> None:
+    def __init__(
+        self,
+        layout: ClusterLayout,
+        peers: Peers,
+        state: StateStore,
+        is_on_trial: Callable[[NodeId], bool],
+    ) -> None:
         self._layout = layout
         self._peers = peers
         self._state = state
@@ -65,7 +71,7 @@ class FeatureGate:
         self._closed = False
         self.level = cluster_level(layout.history.nodes(), self._known)
         """The cluster's feature level."""
-        self.is_on_trial: Callable[[NodeId], bool] = lambda _: False
+        self.is_on_trial = is_on_trial
         """Returns whether a node's update is not final yet."""
         layout.on_change(self._update_level)
         peers.on_connected(self._record)

@@ -75,9 +75,10 @@ class LossTracker:
         layout: ClusterLayout,
         recovering: RecoveryTracker,
         clock: Clock,
+        peer_has_lost_rows: Callable[[], bool],
     ) -> None:
         self.record = record
-        self.peer_has_lost_rows: Callable[[], bool] = lambda: False
+        self.peer_has_lost_rows = peer_has_lost_rows
         self.changed = asyncio.Event()
         """Set when there is something new to report. The health monitor clears it."""
         self.kept: tuple[int, int] | None = None

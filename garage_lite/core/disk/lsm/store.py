@@ -150,7 +150,7 @@ class MetadataStore:
         self.observer: RowObserver | None = None
         self.listing_observer: RowObserver | None = None
         self.usage_observer: RowObserver | None = None
-        self.has_unaccepted_loss: Callable[[], bool] = lambda: False
+        self.has_unaccepted_loss: Callable[[], bool] = lambda: True
         self._loop = asyncio.get_running_loop()
         self._recording: asyncio.TimerHandle | None = None
         self._files = files

@@ -125,7 +125,10 @@ async def move_records(
 
 
 class PackCompaction:
-    """Seals and compacts packs. Methods raise StorageFailed, DiskFull and Unavailable."""
+    """Seals and compacts packs. Methods raise StorageFailed, DiskFull and Unavailable.
+
+    Nothing is freed until the node's workers have replaced the three checks below.
+    """
 
     def __init__(
         self,
@@ -133,12 +136,12 @@ class PackCompaction:
         rescan: PackRescan,
         quarantine: Callable[[BlockCopy], Awaitable[bool]],
     ) -> None:
-        self.is_held: Callable[[], bool] = lambda: False
+        self.is_held: Callable[[], bool] = lambda: True
         """Returns whether another program may be copying the data directories. It could miss a
         block that moves, so no space is freed meanwhile."""
-        self.is_in_doubt: Callable[[], bool] = lambda: False
+        self.is_in_doubt: Callable[[], bool] = lambda: True
         """Returns whether the metadata may have lost rows. No record is dropped meanwhile."""
-        self.is_needed: Callable[[BlockHash], bool] = lambda _: False
+        self.is_needed: Callable[[BlockHash], bool] = lambda _: True
         """Returns whether this node should have a block, and has no copy of it."""
         self.on_lost: Callable[[BlockHash], list[Change]] = lambda _: []
         """Returns the rows to write when the record of a block turns out to be missing."""

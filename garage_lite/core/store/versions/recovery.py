@@ -34,7 +34,7 @@ async def copy_to_current(
     check_versioning(bucket)
     check_copyable(source)
     request = CopyRequest(
-        CopySource(bucket.id, key, source.version_id),
+        CopySource(bucket.id, key, source.version_id, authorize=None),
         bucket,
         key,
         headers=source.meta.headers,

@@ -61,7 +61,7 @@ class World:
         self.layout = ClusterLayout(
             replica, clock, self.a.id, Parameters(1), Consistency.CONSISTENT, elect=None
         )
-        self.gate = FeatureGate(self.layout, mesh, self.a.kept)
+        self.gate = FeatureGate(self.layout, mesh, self.a.kept, lambda _: False)
 
     async def apply(self, roles: dict[MeshNode, NodeRole | None]) -> None:
         await self.layout.stage({node.id: role for node, role in roles.items()})
@@ -96,7 +96,7 @@ def short(node: MeshNode) -> str:
 
 
 async def test_a_single_node_needs_no_peers(w: World) -> None:
-    gate = FeatureGate(w.layout, NoPeers(), w.a.kept)
+    gate = FeatureGate(w.layout, NoPeers(), w.a.kept, lambda _: False)
     assert gate.level == FEATURE_LEVEL
     await w.apply({w.a: STORAGE})
     assert all(gate.supports(feature) for feature in Feature)
@@ -230,7 +230,10 @@ async def test_a_failed_save_is_logged_and_retried(
         await w.connect(w.b)
         await until_async(lambda: "could not be saved" in caplog.text)
     await until_async(lambda: w.a.kept.get(STATE_NAME))
-    assert FeatureGate(w.layout, NoPeers(), w.a.kept).level_of(w.b.id) == FEATURE_LEVEL
+    assert (
+        FeatureGate(w.layout, NoPeers(), w.a.kept, lambda _: False).level_of(w.b.id)
+        == FEATURE_LEVEL
+    )
 
 
 async def test_only_the_levels_of_former_peers_without_a_role_are_forgotten(

@@ -136,6 +136,7 @@ def test_the_snapshots_from_before_damage_or_a_loss_are_kept(cause: str) -> None
                 await store.prune_snapshots(2)
             return files.names(f"{DIRECTORY}/snapshots")
 
+        store.has_unaccepted_loss = lambda: False
         assert await rotate("abc") == ["b/", "c/"]
         if cause == "damage":  # which no read has met
             for page in (1, 3):
