@@ -14,7 +14,7 @@ COMMANDS: Final = (
     command(
         "admin-token create",
         "Create a token",
-        Positional("NAME", "Bucket name", required=False),
+        Positional("NAME", "Token name", required=False),
         EXPIRES_IN,
         _SCOPE,
         flag("--quiet", "Print only the token", "-q"),
@@ -24,7 +24,7 @@ COMMANDS: Final = (
         "admin-token rename",
         "Rename a token",
         _TOKEN,
-        Positional("NEW-NAME", "Alias"),
+        Positional("NEW-NAME", "New name of the token"),
         run="remote.admin_token:rename",
     ),
     command(

@@ -30,7 +30,7 @@ COMMANDS: Final = (
         "key rename",
         "Rename an access key",
         _KEY,
-        Positional("NEW-NAME", "Alias"),
+        Positional("NEW-NAME", "New name of the key"),
         run="remote.key:rename",
     ),
     command(

@@ -16,7 +16,7 @@ COMMANDS: Final = (
     command(
         "node id",
         "Print this node's id and address",
-        flag("--quiet", "Print only the key id", "-q"),
+        flag("--quiet", "Print only the id and address, without instructions", "-q"),
         run="local.server:node_id",
     ),
     command(
