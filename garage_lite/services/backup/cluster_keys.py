@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from garage_lite.config import Config
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
@@ -25,15 +25,11 @@ from garage_lite.services.backup.format import BackupFailed
 from garage_lite.services.backup.host import Host
 
 
-class CollectedKeys(NamedTuple):
-    ids: frozenset[str]
-    problems: list[str]
-
-
 def collect_keys(
     host: Host, config: Config, rows: ExaminedStore, settings: Mapping[str, Any]
-) -> CollectedKeys:
-    """Add the node's cluster keys to the files in `settings`, and report those that it lacks."""
+) -> tuple[frozenset[str], list[str]]:
+    """Add the node's cluster keys to the files in `settings`. Return their ids, and a problem for
+    each key that it lacks."""
     keys = load_cluster_keys(host.files, config.cluster_key_paths).keys
     try:
         records = stored_records(rows)
@@ -47,7 +43,7 @@ def collect_keys(
         for record in records
         if record.used and record.id not in keys
     ]
-    return CollectedKeys(keys.ids(), problems)
+    return keys.ids(), problems
 
 
 def restored_key_file(host: Host, path: str, saved: bytes) -> bytes:

@@ -41,6 +41,7 @@ from garage_lite.services.backup.folder import Claimant, Folder, claim
 from garage_lite.services.backup.format import INDEX, BackupFailed
 from garage_lite.services.backup.history import NodeHistory
 from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.mounts import remember_mount
 from garage_lite.services.backup.source import (
     Change,
     LocalSource,
@@ -205,7 +206,7 @@ class BackupService:
                         claimant = await self._claimant()
                         found = (await run(claim, self._host, folder, claimant, locks, force)).run
                     mount = await run(self._host.mount_point, path)
-                await run(self._parts.remember_mount, path, mount)
+                await run(remember_mount, self._host, self._node.config.metadata_dir, path, mount)
         except BackupFailed as error:
             is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
             raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, Final, Protocol
 
 from garage_lite import __version__
@@ -158,9 +159,6 @@ class Metadata:
         ][:PROBLEMS_MAX]
         self._lost: set[BlockHash] = set()
 
-    def files(self) -> dict[str, int]:
-        return self.rows.file_sizes()
-
     def summary(self, made_ms: int, hostname: str) -> Summary:
         total = Counters()
         for _, value in table_rows(self.rows, Table.COUNTER):
@@ -176,9 +174,6 @@ class Metadata:
             made_ms, hostname, __version__, buckets, total.objects, total.total_bytes, blocks, run
         )
 
-    def read(self, name: str, offset: int) -> bytes:
-        return self.rows.read_file(name, offset, PIECE_BYTES)
-
     def _referenced(self, after: BlockHash | None) -> Iterator[BlockHash]:
         start = b"" if after is None else after_prefix(block_refs_prefix(after))
         for key, value in table_rows(self.rows, Table.BLOCK_REF, start):
@@ -187,9 +182,7 @@ class Metadata:
                 yield after
 
     def blocks(self, after: BlockHash | None) -> list[BlockHash]:
-        return [
-            block for _, block in zip(range(PAGE_BLOCKS), self._referenced(after), strict=False)
-        ]
+        return list(islice(self._referenced(after), PAGE_BLOCKS))
 
     def position(self, block: BlockHash) -> int:
         try:
@@ -259,9 +252,6 @@ class NodeParts:
         directories = [self.config.metadata_dir, *(each.path for each in self.config.data_dir)]
         return Claimant(Owner(self.key.node.hex(), store_id.hex()), directories, mounts)
 
-    def remember_mount(self, folder: str, mount: str) -> None:
-        remember_mount(self.host, self.config.metadata_dir, folder, mount)
-
 
 Change = Callable[[BackupRecord], BackupRecord]
 
@@ -308,7 +298,7 @@ class LocalSource:
 
     async def begin(self, folder: str, mount: str) -> Contents:
         parts = self._parts
-        await self._run(parts.remember_mount, folder, mount)
+        await self._run(remember_mount, parts.host, parts.config.metadata_dir, folder, mount)
         made_ms = parts.host.clock.now_ms()
         if self._record is not None:
             await self._record(lambda record: record.begun(folder, made_ms))
@@ -320,21 +310,22 @@ class LocalSource:
             if not metadata.damage:  # the layout may have changed since the source was opened
                 check_single_node(await self._run(stored_layout, metadata.rows), parts.key)
             # After the snapshot, so that no object in it has a newer key.
-            keys = await self._run(collect_keys, parts.host, parts.config, metadata.rows, settings)
-            self._key_ids = keys.ids
-            self._files = await self._run(metadata.files)
+            self._key_ids, lacking = await self._run(
+                collect_keys, parts.host, parts.config, metadata.rows, settings
+            )
+            self._files = await self._run(metadata.rows.file_sizes)
             summary = await self._run(metadata.summary, made_ms, parts.hostname)
             unsound = [] if metadata.damage else await self._run(metadata.unsound_objects)
         settings[HISTORY], losses = parts.history.describe(metadata.rows.sequence)
         parallel = min(PARALLEL_BLOCKS_MAX, BACKUP_BLOCK_BYTES // parts.config.block_size)
-        damage = [*metadata.damage, *keys.problems, *losses, *unsound]
+        damage = [*metadata.damage, *lacking, *losses, *unsound]
         return Contents(summary, settings, self._files, damage, max(1, parallel))
 
     async def read(self, name: str, offset: int) -> bytes:
         if name not in self._files:
             raise BackupFailed("The snapshot has no such file.")
         with _explaining_errors():
-            return await self._run(self._metadata.read, name, offset)
+            return await self._run(self._metadata.rows.read_file, name, offset, PIECE_BYTES)
 
     async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
         return await self._run(self._metadata.blocks, after)

@@ -87,7 +87,7 @@ class HttpsService:
         environ: Mapping[str, str],
     ) -> None:
         self._directory = Path(directory).absolute()
-        self._files, self._clock, self._catalog, self._ports = files, clock, catalog, ports
+        self._files, self._clock, self._catalog, self.ports = files, clock, catalog, ports
         self.settings: HttpsSettings | None = None
         self.store = CertificateStore(files, self._directory / "certificates", clock)
         self.lego = Lego(self._directory / "lego", environ)
@@ -123,7 +123,7 @@ class HttpsService:
     async def stop(self, drain_seconds: float) -> None:
         self._is_stopped = True
         async with self._paused():
-            await self._ports.close(drain_seconds)
+            await self.ports.close(drain_seconds)
 
     @contextlib.asynccontextmanager
     async def _paused(self) -> AsyncIterator[None]:
@@ -138,15 +138,11 @@ class HttpsService:
                 raise self._write_error(error) from error
             finally:
                 if self.settings is not None and not self._is_stopped:
-                    self._ports.use_domain(self.settings.domain)
+                    self.ports.use_domain(self.settings.domain)
                     self._reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
                     self._scheduler.start()
                     async with self._writing:
-                        await self._ports.open(self)
-
-    @property
-    def ports(self) -> Ports:
-        return self._ports
+                        await self.ports.open(self)
 
     @contextlib.asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
@@ -162,9 +158,9 @@ class HttpsService:
     async def _open_or_close_ports(self) -> None:
         async with self._lock, self._writing:
             if self._checks and not self._is_stopped:
-                await self._ports.open(self)
+                await self.ports.open(self)
             elif self.settings is None:
-                await self._ports.close(0)
+                await self.ports.close(0)
 
     # --- changes
 
@@ -186,7 +182,7 @@ class HttpsService:
     async def expect_forwarding(self) -> None:
         """Keep the console on port 80 from the internet from now on, because the owner is about to
         forward that port. Raises DataDirError."""
-        self._ports.restrict_http_port()
+        self.ports.restrict_http_port()
         try:
             await asyncio.to_thread(self._make_directory)
         except OSError as error:
@@ -216,8 +212,8 @@ class HttpsService:
         async with self._paused():
             await asyncio.to_thread(delete)
             self.settings = self._load_error = None
-            await self._ports.close(0)
-            await self._ports.forwarding.close()
+            await self.ports.close(0)
+            await self.ports.forwarding.close()
             await self.store.clear()
             await asyncio.to_thread(remove_tree, self._directory / "lego")
 
@@ -226,7 +222,7 @@ class HttpsService:
         async with self._lock, self._writing:
             if self.settings is None:
                 raise BadRequest("No domain is set. Set one with `garage-lite domain set`.")
-            await self._ports.open(self)
+            await self.ports.open(self)
             self._make_due(force=force)
             self._scheduler.wake()
 
@@ -279,7 +275,7 @@ class HttpsService:
 
     def errors(self) -> list[str]:
         """Return what is wrong, apart from single certificates."""
-        found = [self._load_error, self._ports.https_error, self._ports.http_error]
+        found = [self._load_error, self.ports.https_error, self.ports.http_error]
         if (excess := len(self._wanted()) - names.CERTIFICATES_MAX) > 0:
             found.append(
                 f"A node keeps at most {names.CERTIFICATES_MAX} certificates. Website names"
@@ -289,7 +285,7 @@ class HttpsService:
 
     def problems(self) -> tuple[tuple[str, str], ...]:
         """Return the name of a certificate, or "", and the reason for each alert."""
-        general = self._load_error or self._ports.https_error
+        general = self._load_error or self.ports.https_error
         found = [("", general)] if general else []
         domain = "" if self.settings is None else self.settings.domain
         essential = (domain, f"*.{domain}", names.console_host(domain))
@@ -302,9 +298,9 @@ class HttpsService:
 
     def url(self, host: str | None) -> str | None:
         """Return the address of a public host, if it works."""
-        if host is None or not self._ports.is_open or not self.store.covers(host):
+        if host is None or not self.ports.is_open or not self.store.covers(host):
             return None
-        port = self._ports.public_port
+        port = self.ports.public_port
         return f"https://{host}" if port == 443 else f"https://{host}:{port}"
 
     def s3_url(self) -> str | None:
@@ -331,7 +327,7 @@ class HttpsService:
         async with self._writing:
             if self._clock.monotonic_ms() >= self._reopen_ms:
                 self._reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
-                await self._ports.open(self)
+                await self.ports.open(self)
             if now_ms is not None:
                 await self.store.prune(self._needed())
         name = next((each.name for each in self.certificates() if each.is_busy), None)
@@ -391,7 +387,7 @@ class HttpsService:
     async def _obtain(self, settings: HttpsSettings, name: str) -> Issued:
         """Order a certificate. A website's own domain may be with another DNS provider, so HTTP-01
         is tried for it if DNS-01 fails."""
-        http_error = self._ports.http_error
+        http_error = self.ports.http_error
         if settings.challenge == HTTP_01:
             if http_error:
                 raise OrderFailed(f"{HTTP_01} needs the HTTP port. {http_error}", is_local=True)

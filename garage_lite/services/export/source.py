@@ -118,7 +118,8 @@ async def with_prefixes(
         for later in waiting:
             if not later.key.startswith(first.key):
                 break
-            if later.key.startswith(directory) and _has_data(later):
+            has_data = isinstance(later, Entry) and later.version.has_data
+            if has_data and later.key.startswith(directory):
                 return first._replace(is_prefix=True)
         return first
 
@@ -128,7 +129,3 @@ async def with_prefixes(
             yield take()
     while waiting:
         yield take()
-
-
-def _has_data(entry: Entry | DamagedEntry) -> bool:
-    return isinstance(entry, Entry) and entry.version.has_data

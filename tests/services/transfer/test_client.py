@@ -73,7 +73,7 @@ async def fill(w, names="abcdefg"):
 async def test_odd_keys_are_kept(w):
     expected = await fill(w, ODD_KEYS)
     assert await keys(w.client) == expected
-    assert await keys(w.client, start_after="a+b c", prefix="a") == ["a/./b", "a//b"]
+    assert await keys(w.client, prefix="a/") == ["a/./b", "a//b"]
     versions = [each.key async for page in w.client.list_versions("bucket") for each in page]
     assert versions == expected
     for key in ODD_KEYS:

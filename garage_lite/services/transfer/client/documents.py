@@ -32,7 +32,6 @@ class Listed(NamedTuple):
     version_id: str = ""
     is_latest: bool = True
     is_delete_marker: bool = False
-    storage_class: str = ""
 
 
 class ListedBucket(NamedTuple):
@@ -87,17 +86,17 @@ def bare_etag(text: str) -> str:
 
 def http_time_ms(text: str) -> int | None:
     with suppress(ValueError, OverflowError):
-        return _milliseconds(parsedate_to_datetime(text))
+        return epoch_ms(parsedate_to_datetime(text))
     return None
 
 
-def _milliseconds(moment: datetime) -> int:
+def epoch_ms(moment: datetime) -> int:
     return (moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH) // timedelta(milliseconds=1)
 
 
 def _time_ms(text: str | None) -> int:
     try:
-        return _milliseconds(datetime.fromisoformat((text or "").strip()))
+        return epoch_ms(datetime.fromisoformat((text or "").strip()))
     except ValueError as error:
         raise MalformedXml from error
 
@@ -160,7 +159,6 @@ def listed(page: Element) -> list[Listed]:
                 fields.get("VersionId", ""),
                 is_true(fields.get("IsLatest", "true")),
                 marker,
-                fields.get("StorageClass", ""),
             )
         )
     return entries

@@ -147,15 +147,15 @@ class S3Client:
                 count //= 4
 
     async def list_objects(
-        self, bucket: str, prefix: str = "", start_after: str = "", *, any_order: bool = False
+        self, bucket: str, prefix: str = "", *, any_order: bool = False
     ) -> AsyncGenerator[list[Listed], None]:
-        """Yield non-empty pages of the keys after `start_after`, in UTF-8 byte order, each once.
+        """Yield non-empty pages of the keys, in UTF-8 byte order, each once.
 
         Entries that the server repeats from the previous page are dropped. Raises BadListing if
         the listing loops or is out of order, so a listing that ends has skipped nothing. With
         `any_order`, the keys come in the server's order, whatever that is.
         """
-        last, token = start_after, ""
+        last = token = ""
         previous: set[str] = set()
         check = _LoopCheck(self.endpoint.host)
         while True:
@@ -172,11 +172,7 @@ class S3Client:
                 elif _order(entry.key) > _order(last):
                     fresh.append(entry)
                     last = entry.key
-                elif not (
-                    entry.key == last
-                    or entry.key in previous
-                    or _order(entry.key) <= _order(start_after)
-                ):
+                elif entry.key != last and entry.key not in previous:
                     raise errors.BadListing(f"{self.endpoint.host} lists keys out of order.")
             if fresh:
                 yield fresh
@@ -204,15 +200,13 @@ class S3Client:
         self._lists_v2 = False
         return page
 
-    async def list_versions(
-        self, bucket: str, prefix: str = "", key_marker: str = ""
-    ) -> AsyncIterator[list[Listed]]:
-        """Yield pages of the versions and delete markers of the keys after `key_marker`.
+    async def list_versions(self, bucket: str, prefix: str = "") -> AsyncIterator[list[Listed]]:
+        """Yield pages of the versions and delete markers.
 
         They are in the server's order: by key, and newest first. Raises Unsupported if the server
         has no versions.
         """
-        position = {"key-marker": key_marker}
+        position: dict[str, str] = {}
         previous: set[tuple[str, str]] = set()
         check = _LoopCheck(self.endpoint.host)
         while True:

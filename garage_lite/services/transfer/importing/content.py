@@ -25,11 +25,17 @@ class SourceBody:
     digests: frozenset[DigestSpec] = frozenset()
 
     def __init__(
-        self, source: TransferSource, entry: Entry, start: int, end: int, transfer: KeyTransfer
+        self,
+        source: TransferSource,
+        entry: Entry,
+        start: int,
+        end: int,
+        transfer: KeyTransfer,
+        verify: Callable[[bytes], None] | None,
     ) -> None:
+        """`verify` receives the MD5 of the content before the write is committed, and may raise."""
         self.size = end - start
-        self.verify: Callable[[bytes], None] | None = None
-        """Receives the MD5 of the content before the write is committed, and may raise."""
+        self._verify = verify
         self._source = source
         self._entry = entry
         self._at = start
@@ -47,8 +53,8 @@ class SourceBody:
         return await self._transfer.retry(self._read)
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> None:
-        if self.verify is not None:
-            self.verify(digests[MD5])
+        if self._verify is not None:
+            self._verify(digests[MD5])
 
     async def aclose(self) -> None:
         self._content = None

@@ -4,6 +4,7 @@ received the request. No response contains the source's credentials."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.text.normalize import trim
@@ -113,10 +114,7 @@ def _import_json(service: Imports, record: ImportRecord) -> dict[str, Any]:
             {"bucket": each.bucket, "key": each.key, "message": each.message}
             for each in report.failures
         ],
-        "notes": [
-            {"bucket": each.bucket, "key": each.key, "message": each.message, "count": each.count}
-            for each in report.notes
-        ],
+        "notes": [asdict(each) for each in report.notes],
     }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from functools import partial
 from itertools import groupby
 from typing import Final, NamedTuple
@@ -14,7 +14,7 @@ from garage_lite.core.model.object_lock.retention import Retention, VersionLock
 from garage_lite.core.model.tags import Tag, Tags
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.services.transfer.client import errors
-from garage_lite.services.transfer.client.documents import Listed
+from garage_lite.services.transfer.client.documents import Listed, epoch_ms
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.services.transfer.engine.interfaces import (
     Content,
@@ -30,7 +30,6 @@ from garage_lite.services.transfer.engine.interfaces import (
 from garage_lite.services.transfer.importing.plan import VERSIONS_PER_KEY_MAX, parse_etag
 
 _HEADS_AT_A_TIME: Final = 8
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _LISTED_BUT_MISSING: Final = (
     "The source lists the object but does not find it. It may be damaged there, or a proxy may"
     " have changed the path."
@@ -211,10 +210,7 @@ class RemoteSource:
             return VersionLock(None, hold)
         try:
             until = datetime.fromisoformat(headers.get("x-amz-object-lock-retain-until-date", ""))
-            until_ms = (until.replace(tzinfo=until.tzinfo or UTC) - _EPOCH) // timedelta(
-                milliseconds=1
-            )
-            return VersionLock(Retention(LockMode(mode), until_ms), hold)
+            return VersionLock(Retention(LockMode(mode), epoch_ms(until)), hold)
         except ValueError:
             self._note(entry.key, "The retention was not kept: its mode or date is not valid.")
             return VersionLock(None, hold)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
@@ -151,8 +151,10 @@ class VersionWriter:
 
         return await self._transfer.retry(attempt)
 
-    def _body(self, start: int, end: int) -> contextlib.aclosing[SourceBody]:
-        body = SourceBody(self._source, self._entry, start, end, self._transfer)
+    def _body(
+        self, start: int, end: int, verify: Callable[[bytes], None] | None
+    ) -> contextlib.aclosing[SourceBody]:
+        body = SourceBody(self._source, self._entry, start, end, self._transfer, verify)
         return contextlib.aclosing(body)
 
     async def _attributes(self, bucket: Bucket, headers: Mapping[str, str]) -> LwwMap[Any]:
@@ -172,9 +174,10 @@ class VersionWriter:
         return await commit_version(storage, bucket, self._key, marker, condition=guard)
 
     async def _write_whole(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
-        async with self._body(0, self._entry.size) as body:
-            headers = await body.headers()
-            body.verify = lambda md5: self._check.whole(md5, headers)
+        async with self._body(
+            0, self._entry.size, lambda md5: self._check.whole(md5, headers)
+        ) as body:
+            headers: Mapping[str, str] = await body.headers()
             request = PutRequest(
                 bucket,
                 self._key,
@@ -221,7 +224,9 @@ class VersionWriter:
 
         async def copy_some() -> None:
             for index, end in waiting:
-                async with self._target.large_streams, self._body(end - sizes[index], end) as body:
+                # The ETag covers all parts, so `_write_parts` checks them together.
+                part = self._body(end - sizes[index], end, verify=None)
+                async with self._target.large_streams, part as body:
                     request = PartRequest(bucket, self._key, upload, index + 1, body)
                     md5s[index] = (await self._target.uploads.put_part(request)).etag
 
@@ -242,6 +247,6 @@ async def headers_of(
 ) -> Mapping[str, str]:
     """Return an entry's headers by reading at most one byte. Not every server reports tags in a
     HEAD response."""
-    body = SourceBody(source, entry, 0, min(entry.size, 1), transfer)
+    body = SourceBody(source, entry, 0, min(entry.size, 1), transfer, verify=None)
     async with contextlib.aclosing(body):
         return await body.headers()

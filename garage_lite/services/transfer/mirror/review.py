@@ -155,9 +155,8 @@ class Review:
             raise FatalError(doubt)
         try:
             # The request might reach the object with the plain name instead.
-            if as_path(key) != key and not await retry(
-                self._report, partial(self._is_reached, found)
-            ):
+            compare = partial(self._destination.compare, found)
+            if as_path(key) != key and not (await retry(self._report, compare))[1]:
                 self._report.add_note(self._settings.name, key, _KEPT)
                 return
             await retry(self._report, partial(self._destination.delete, key))
@@ -165,6 +164,3 @@ class Review:
         except ObjectError as error:
             self._counts.failed += 1
             self._report.add_failure(self._settings.name, key, str(error))
-
-    async def _is_reached(self, found: Entry) -> bool:
-        return (await self._destination.compare(found))[1]
