@@ -28,18 +28,9 @@ from typing import Any, Final
 from garage_lite.config.joined import read_joined
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME, cluster_key_file
 from garage_lite.config.schema import (
-    ADMIN_KEYS,
-    CONSOLE_KEYS,
-    CONSUL_KEYS,
     DB_ENGINE_KEYS,
-    HTTPS_KEYS,
-    K2V_API_KEYS,
-    KUBERNETES_KEYS,
     ROOT_KEYS,
-    S3_API_KEYS,
-    S3_WEB_KEYS,
     SECTIONS,
-    Key,
     SettingError,
     ignored_keys,
     parse_config,
@@ -212,6 +203,16 @@ class Config:
         return (default,) if self.cluster_key_file is None else (self.cluster_key_file, default)
 
 
+_OPTIONAL_SECTIONS: Final[Mapping[str, type]] = {
+    "k2v_api": K2vApiConfig,
+    "s3_web": S3WebConfig,
+    "console": ConsoleConfig,
+    "https": HttpsConfig,
+    "kubernetes_discovery": KubernetesConfig,
+    "consul_discovery": ConsulConfig,
+}
+
+
 def find_config_file(flags: GlobalFlags) -> str | None:
     """Return the configuration file to read, or None if there is none.
 
@@ -262,19 +263,10 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
         for entry in values["data_dir"]
     )
     values["s3_api"] = _s3_api(table, where)
-    values["k2v_api"] = _optional(K2vApiConfig, table, "k2v_api", K2V_API_KEYS, where)
-    values["s3_web"] = _optional(S3WebConfig, table, "s3_web", S3_WEB_KEYS, where)
-    console = _section(table, "console", where)
-    values["console"] = ConsoleConfig(**parse_section(console, "console", CONSOLE_KEYS, where))
-    https = _section(table, "https", where)
-    values["https"] = HttpsConfig(**parse_section(https, "https", HTTPS_KEYS, where))
-    values["kubernetes_discovery"] = _optional(
-        KubernetesConfig, table, "kubernetes_discovery", KUBERNETES_KEYS, where
-    )
-    values["consul_discovery"] = _optional(
-        ConsulConfig, table, "consul_discovery", CONSUL_KEYS, where
-    )
-    admin = parse_section(_section(table, "admin", where), "admin", ADMIN_KEYS, where)
+    for name, kind in _OPTIONAL_SECTIONS.items():
+        if name in table:
+            values[name] = kind(**_parse(table, name, where))
+    admin = _parse(table, "admin", where)
     for name in ("admin_token", "metrics_token"):
         admin[name] = choose_secret(admin, name, f"admin.{name}", flags, allow, where)
     values["admin"] = AdminConfig(**{k: v for k, v in admin.items() if not k.endswith("_file")})
@@ -362,19 +354,15 @@ def _section(table: Mapping[str, Any], name: str, where: str) -> Mapping[str, An
     return section
 
 
-def _optional(
-    kind: Any, table: Mapping[str, Any], name: str, keys: Mapping[str, Key], where: str
-) -> Any:
-    if name not in table:
-        return None
-    return kind(**parse_section(_section(table, name, where), name, keys, where))
+def _parse(table: Mapping[str, Any], name: str, where: str) -> dict[str, Any]:
+    return parse_section(_section(table, name, where), name, SECTIONS[name], where)
 
 
 def _s3_api(table: Mapping[str, Any], where: str) -> S3ApiConfig:
     """Parse [s3_api]. As in Garage 2.5, URLs must be path-style if there is no root domain."""
     if "s3_api" not in table:
         raise ConfigError(f"{where}: the section [s3_api] is missing")
-    parsed: S3ApiConfig = _optional(S3ApiConfig, table, "s3_api", S3_API_KEYS, where)
+    parsed = S3ApiConfig(**_parse(table, "s3_api", where))
     if parsed.root_domain is None:
         if parsed.public_endpoint_path_style is False:
             raise ConfigError(

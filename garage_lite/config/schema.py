@@ -248,9 +248,7 @@ def _public_address(raw: Any) -> str:
 
 
 def _subnet(raw: Any) -> str:
-    import ipaddress
-
-    return str(ipaddress.ip_network(_name(raw), strict=False))
+    return str(ip_network(_name(raw), strict=False))
 
 
 def _peers(raw: Any) -> tuple[Peer, ...]:
@@ -318,11 +316,10 @@ def _copies(raw: Any) -> int | None:
         raise ValueError(f'expected a whole number from 1 to 16, or "auto"; got {raw!r}') from None
 
 
-def _anything(raw: Any) -> None:
-    return None
-
-
 _MILLISECONDS: Final = _integer(1, 3_600_000)
+
+DB_ENGINE_KEYS: Final = ("db_engine", "lmdb_map_size", "fjall_block_cache_size")
+"""Settings for Garage's database engines. They are allowed in `garage.toml` but have no effect."""
 
 ROOT_KEYS: Final[Mapping[str, Key]] = {
     "metadata_dir": Key(_path, required=True),
@@ -332,9 +329,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "metadata_fsync": Key(_bool),
     "data_fsync": Key(_bool),
     "metadata_auto_snapshot_interval": Key(_duration, name="metadata_auto_snapshot_interval_ms"),
-    "db_engine": Key(_anything),
-    "lmdb_map_size": Key(_anything),
-    "fjall_block_cache_size": Key(_anything),
+    **dict.fromkeys(DB_ENGINE_KEYS, Key(lambda _: None)),
     "disable_scrub": Key(_bool),
     "use_local_tz": Key(_bool),
     "log_requests": Key(_bool),
@@ -445,6 +440,3 @@ SECTIONS: Final[Mapping[str, Mapping[str, Key]]] = {
     "consul_discovery": CONSUL_KEYS,
     "kubernetes_discovery": KUBERNETES_KEYS,
 }
-
-DB_ENGINE_KEYS: Final = ("db_engine", "lmdb_map_size", "fjall_block_cache_size")
-"""Settings for Garage's database engines. They are allowed in `garage.toml` but have no effect."""

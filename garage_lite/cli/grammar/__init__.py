@@ -38,33 +38,20 @@ from garage_lite.cli.shell.command import Commands, flag, value_option
 
 GLOBAL_OPTIONS: Final = (
     value_option(
-        "--config",
-        "FILE",
-        "Configuration file [GARAGE_CONFIG_FILE, /etc/garage.toml]",
-        "-c",
-        "file",
+        "--config", "FILE", "Configuration file [GARAGE_CONFIG_FILE, /etc/garage.toml]", "-c"
     ),
     value_option("--rpc-host", "ID@HOST:PORT", "Node to connect to [GARAGE_RPC_HOST]", "-h"),
     value_option("--rpc-secret", "HEX", "The cluster's secret [GARAGE_RPC_SECRET]", "-s"),
     value_option(
-        "--rpc-secret-file",
-        "FILE",
-        "File with the cluster's secret [GARAGE_RPC_SECRET_FILE]",
-        kind="file",
+        "--rpc-secret-file", "FILE", "File with the cluster's secret [GARAGE_RPC_SECRET_FILE]"
     ),
     value_option("--admin-token", "TOKEN", "Admin API token [GARAGE_ADMIN_TOKEN]"),
     value_option(
-        "--admin-token-file",
-        "FILE",
-        "File with the Admin API token [GARAGE_ADMIN_TOKEN_FILE]",
-        kind="file",
+        "--admin-token-file", "FILE", "File with the Admin API token [GARAGE_ADMIN_TOKEN_FILE]"
     ),
     value_option("--metrics-token", "TOKEN", "Metrics token [GARAGE_METRICS_TOKEN]"),
     value_option(
-        "--metrics-token-file",
-        "FILE",
-        "File with the metrics token [GARAGE_METRICS_TOKEN_FILE]",
-        kind="file",
+        "--metrics-token-file", "FILE", "File with the metrics token [GARAGE_METRICS_TOKEN_FILE]"
     ),
     flag("--allow-world-readable-secrets", "Accept secret files that others can read"),
 )

@@ -18,6 +18,7 @@ _PERMISSIONS: Final = (
 _MODE: Final = value_option(
     "--mode", "MODE", "governance, or compliance, which can't be undone [unchanged, or governance]"
 )
+_TIME_EXAMPLES: Final = 'For example "2026-01-31 18:30" or "2 hours ago"'
 _CONFIRM_COMPLIANCE: Final = flag("--yes", "Confirm compliance mode")
 
 COMMANDS: Final = (
@@ -34,7 +35,7 @@ COMMANDS: Final = (
         "bucket restore",
         "Restore a versioned bucket to its state at an earlier time",
         BUCKET,
-        Option(("--to",), 'For example "2026-01-31 18:30" or "2 hours ago"', "TIME", required=True),
+        Option(("--to",), _TIME_EXAMPLES, "TIME", required=True),
         value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
         flag("--yes", "Restore; without this, only show a preview"),
         run="remote.bucket_restore:restore",
@@ -99,7 +100,7 @@ COMMANDS: Final = (
         "bucket policy",
         "Show, set or delete the bucket policy",
         BUCKET,
-        value_option("--set", "FILE", "File with the policy in JSON, or - for stdin", kind="file"),
+        value_option("--set", "FILE", "File with the policy in JSON, or - for stdin"),
         flag("--delete", "Delete the policy"),
         run="remote.access:policy",
     ),
@@ -133,7 +134,7 @@ COMMANDS: Final = (
         flag("--enable", "Encrypt new objects with the cluster key (SSE-S3)"),
         flag("--disable", "Encrypt only the objects whose upload asks for it"),
         flag("--new-buckets", "Show or set the default for buckets that are created later"),
-        Positional("BUCKET", "Bucket: global alias, id or id prefix", False, kind="bucket"),
+        BUCKET._replace(required=False),
         run="remote.bucket:encryption",
     ),
     command(
@@ -155,9 +156,7 @@ COMMANDS: Final = (
         "bucket purge-writes",
         "Permanently remove what a stolen key wrote after a given time",
         BUCKET,
-        Option(
-            ("--after",), 'For example "2026-01-31 18:30" or "2 hours ago"', "TIME", required=True
-        ),
+        Option(("--after",), _TIME_EXAMPLES, "TIME", required=True),
         value_option("--before", "TIME", "Keep what was written after this time"),
         value_option("--key", "KEY_ID", "The id of the stolen key, which may be deleted already"),
         flag("--all-keys", "Remove every write of that period, whoever made it"),

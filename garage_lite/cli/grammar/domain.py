@@ -20,16 +20,14 @@ COMMANDS: Final = (
         flag("--accept-terms", "Accept the certificate authority's terms of service"),
         flag("--http", "Validate the domain on port 80 (HTTP-01, the default)"),
         value_option("--dns", "PROVIDER", "Validate the domain with DNS records (DNS-01)"),
-        value_option(
-            "--dns-credentials", "FILE", "File with NAME=value lines, or - for stdin", kind="file"
-        ),
+        value_option("--dns-credentials", "FILE", "File with NAME=value lines, or - for stdin"),
         value_option("--dns-resolver", "ADDRESS", "DNS server to ask instead of the system's"),
         value_option("--dns-propagation-check", "on|off", "Wait for all name servers [on]"),
         value_option("--public-console", "on|off", "Serve the console at console.DOMAIN [off]"),
         value_option(
             "--acme-directory", "URL", "ACME directory of the certificate authority [Let's Encrypt]"
         ),
-        value_option("--acme-ca", "FILE", "Root certificate of that server, as PEM", kind="file"),
+        value_option("--acme-ca", "FILE", "Root certificate of that server, as PEM"),
         _NO_WAIT,
         run="remote.domain:set_domain",
     ),

@@ -22,7 +22,7 @@ COMMANDS: Final = (
             "Import keys and quotas from Garage's Admin API; set SOURCE_ADMIN_TOKEN",
         ),
         value_option("--region", "REGION", "Region of the source [detected]"),
-        value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format", kind="file"),
+        value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format"),
         flag("--detach", "Return once the import has started"),
         run="remote.imports:start",
     ),

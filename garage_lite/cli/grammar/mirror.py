@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from garage_lite.cli.grammar.arguments import BUCKET
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
 _OPTIONS: Final = (
@@ -15,7 +16,7 @@ _OPTIONS: Final = (
     ),
     value_option("--region", "REGION", "Region of the server [detected]"),
     value_option("--addressing", "STYLE", "auto, path or virtual [auto]"),
-    value_option("--ca-cert", "FILE", "PEM certificate of the server's private CA", kind="file"),
+    value_option("--ca-cert", "FILE", "PEM certificate of the server's private CA"),
 )
 _NAME: Final = Positional("NAME", "Name of the mirror")
 
@@ -23,7 +24,7 @@ COMMANDS: Final = (
     command(
         "mirror add",
         "Copy a bucket to another S3 server on a schedule",
-        Positional("BUCKET", "Bucket: global alias, id or id prefix", kind="bucket"),
+        BUCKET,
         Positional(
             "URL",
             "https://SERVER[/BUCKET[/PREFIX]]. Its key comes from MIRROR_ACCESS_KEY_ID and"

@@ -18,9 +18,7 @@ COMMANDS: Final = (
         "Define a webhook, or replace its URL and token",
         _TARGET,
         Positional("URL", "The http or https URL to post events to"),
-        value_option(
-            "--token-file", "FILE", "File with a bearer token, or - for stdin", kind="file"
-        ),
+        value_option("--token-file", "FILE", "File with a bearer token, or - for stdin"),
         run="remote.notifications:set_target",
     ),
     command(

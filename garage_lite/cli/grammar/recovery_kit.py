@@ -8,7 +8,7 @@ COMMANDS: Final = (
     command(
         "recovery-kit create",
         "Save this node's identity in an encrypted file; not a backup",
-        value_option("--output", "FILE", "File to write the recovery kit to", "-o", "file"),
+        value_option("--output", "FILE", "File to write the recovery kit to", "-o"),
         run="local.recovery:create",
     ),
     command(

@@ -29,6 +29,12 @@ _OFFLINE_REPAIRS: Final = {
     "k2v_item_counters": "K2V items",
 }
 
+
+def _data_dirs(purpose: str) -> Option:
+    about = f"Data directory {purpose}; may be repeated"
+    return Option(("--data-dir",), about, "DIR", many=True, kind="file")
+
+
 COMMANDS: Final = (
     command(
         "repair",
@@ -51,9 +57,7 @@ COMMANDS: Final = (
     command(
         "doctor",
         "Check, and optionally repair, the disks of a stopped node",
-        value_option(
-            "--report", "FILE", "Write the findings as JSON to this new file", kind="file"
-        ),
+        value_option("--report", "FILE", "Write the findings as JSON to this new file"),
         flag("--repair", "Repair the damage; damaged files are quarantined, never deleted"),
         flag("--blocks", "Also read and verify every block"),
         value_option(
@@ -62,13 +66,7 @@ COMMANDS: Final = (
             "Metadata directory to check instead of the configured one",
             kind="file",
         ),
-        Option(
-            ("--data-dir",),
-            "Data directory to check instead of the configured ones; may be repeated",
-            "DIR",
-            True,
-            kind="file",
-        ),
+        _data_dirs("to check instead of the configured ones"),
         run="local.doctor:doctor",
     ),
     command(
@@ -80,16 +78,8 @@ COMMANDS: Final = (
         Option(("--sse-c-key-file",), "An SSE-C key; may be repeated", "FILE", True, kind="file"),
         flag("--offline", "Read the disks of a stopped node instead of connecting to it"),
         value_option("--metadata-dir", "DIR", "Read this metadata directory offline", kind="file"),
-        Option(
-            ("--data-dir",),
-            "Data directory to read offline; may be repeated",
-            "DIR",
-            True,
-            kind="file",
-        ),
-        value_option(
-            "--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects", kind="file"
-        ),
+        _data_dirs("to read offline"),
+        value_option("--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects"),
         run="local.export:export",
     ),
 )

@@ -14,6 +14,7 @@ from typing import Any, Final
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal, print_warning
@@ -242,10 +243,9 @@ async def schedule(context: Context, api: Api) -> None:
         print("Scheduled backups are off. The folder keeps its last backup.")
         return
     every = values["every"] or "1d"
-    try:
-        interval_s = parse_duration_ms(_INTERVALS.get(every.lower(), every)) // 1000
-    except ValueError as error:
-        raise CommandFailed(f"--every: {error}") from error
+    interval_s = (
+        parsed(parse_duration_ms, _INTERVALS.get(every.lower(), every), "--every: ") // 1000
+    )
     folder = _absolute(values["dir"])
     request = {"folder": folder, "intervalSeconds": interval_s, "force": values["force"]}
     await api.call("SetBackupSchedule", request, named=False)

@@ -46,11 +46,10 @@ async def import_keys(context: Context, api: Api) -> None:
 
 
 async def give_up(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed(
-            "Objects that were encrypted with this key stay unreadable, and the next backup"
-            " replaces one that may still hold it. Pass --yes if it is lost for good."
-        )
+    context.require_yes(
+        "Objects that were encrypted with this key stay unreadable, and the next backup"
+        " replaces one that may still hold it. Pass --yes if it is lost for good."
+    )
     await api.call("GiveUpClusterKey", {"id": context.values["id"]}, named=False)
     print("The key is no longer reported as missing. Its objects stay unreadable.")
 

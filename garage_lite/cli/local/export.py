@@ -26,6 +26,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
 from garage_lite.services.export.folder import MANIFEST, open_folder
 from garage_lite.services.export.manifest import Record, bucket_record
@@ -229,8 +230,8 @@ def _customer_key(path: str) -> CustomerKey:
 
 
 def _print_totals(totals: Totals, path: str, output: _Output) -> None:
-    objects = "object" if totals.exported == 1 else "objects"
-    output.line(f"Exported {totals.exported} {objects} ({format_size(totals.bytes)}) to {path}.")
+    objects = format_count(totals.exported, "object")
+    output.line(f"Exported {objects} ({format_size(totals.bytes)}) to {path}.")
     for count, text in (
         (totals.unchanged, "Already written by an earlier run"),
         (totals.renamed, "Written under a name other than the key (see the manifest)"),

@@ -18,8 +18,7 @@ def convert_db(context: Context) -> None:
 def offline_repair(context: Context) -> None:
     """Report that the counters need no repair, because they commit together with the rows that they
     count."""
-    if not context.values["yes"]:
-        raise CommandFailed("Please add the --yes flag to launch repair operation")
+    context.require_yes("Please add the --yes flag to launch repair operation")
     print(
         "Nothing to do: counters are updated atomically with the objects that they count, so they "
         "do not drift."

@@ -18,7 +18,7 @@ async def policy(context: Context, api: Api) -> None:
     values = context.values
     if values["set"] is not None and values["delete"]:
         raise CommandFailed("--set and --delete cannot be combined")
-    target = {"bucketId": (await api.call("GetBucketInfo", {"search": values["bucket"]}))["id"]}
+    target = {"bucketId": (await api.find_bucket(values["bucket"]))["id"]}
     if values["set"] is not None:
         bucket = await api.call("SetBucketPolicy", target | {"policy": _read(values["set"])})
         print("The bucket policy is set.")
@@ -47,7 +47,7 @@ def _read(path: str) -> str:
 
 
 async def public(context: Context, api: Api) -> None:
-    bucket = await _switch(context, api, "SetBucketPublic")
+    bucket = await switch_setting(context, api, "SetBucketPublic")
     print(f"Public access: {public_routes_text(bucket) or 'none'}")
     if blocked := public_routes_text(bucket, "blockedRoutes"):
         print(f"Suspended by the public access block: {blocked}")
@@ -57,7 +57,7 @@ async def public(context: Context, api: Api) -> None:
 
 
 async def block_public_access(context: Context, api: Api) -> None:
-    bucket = await _switch(context, api, "SetBucketPublicAccessBlock")
+    bucket = await switch_setting(context, api, "SetBucketPublicAccessBlock")
     print(f"Public access block: {', '.join(bucket.get('publicAccessBlock', ())) or 'disabled'}")
     if bucket.get("publicAccessBlock") and (routes := public_routes_text(bucket)):
         print(f"Still open: {routes}")
@@ -65,18 +65,18 @@ async def block_public_access(context: Context, api: Api) -> None:
 
 
 async def object_acls(context: Context, api: Api) -> None:
-    bucket = await _switch(context, api, "SetBucketObjectAcls")
+    bucket = await switch_setting(context, api, "SetBucketObjectAcls")
     enabled = bucket.get("objectOwnership") in (Ownership.PREFERRED, Ownership.WRITER)
     print(f"ACLs on objects: {'enabled' if enabled else 'disabled'}")
 
 
-async def _switch(context: Context, api: Api, operation: str) -> dict[str, Any]:
-    """Apply --enable or --disable, if given, and return the bucket."""
+async def switch_setting(context: Context, api: Api, operation: str, off: str = "disable") -> Any:
+    """Apply --enable or the flag named `off`, if given, and return the bucket."""
     values = context.values
-    if values["enable"] and values["disable"]:
-        raise CommandFailed("--enable and --disable cannot be combined")
-    bucket: dict[str, Any] = await api.call("GetBucketInfo", {"search": values["bucket"]})
-    if values["enable"] or values["disable"]:
+    if values["enable"] and values[off]:
+        raise CommandFailed(f"--enable and --{off} cannot be combined")
+    bucket = await api.find_bucket(values["bucket"])
+    if values["enable"] or values[off]:
         wanted = {"bucketId": bucket["id"], "enabled": bool(values["enable"])}
         bucket = await api.call(operation, wanted)
     return bucket

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.cli.remote.key import changed_expiry, expiry
-from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.remote.key import changed_expiry, delete_all_expired, expiry
+from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.core.text.normalize import printable
 
@@ -33,11 +33,10 @@ async def info(context: Context, api: Api) -> None:
 
 async def create(context: Context, api: Api) -> None:
     body = expiry(context)
-    for member in ("name", "scope"):
-        if context.values[member] is not None:
-            body[member] = context.values[member]
-    if "scope" in body:
-        body["scope"] = _names(body["scope"])
+    if context.values["name"] is not None:
+        body["name"] = context.values["name"]
+    if context.values["scope"] is not None:
+        body["scope"] = _names(context.values["scope"])
     token = await api.call("CreateAdminToken", body)
     if context.values["quiet"]:
         print(token["secretToken"])
@@ -61,24 +60,16 @@ async def set_token(context: Context, api: Api) -> None:
 
 async def delete(context: Context, api: Api) -> None:
     token = await _find(context, api)
-    if not context.values["yes"]:
-        raise CommandFailed(
-            f"Add the --yes flag to delete API token `{printable(token['name'])}` ({token['id']})"
-        )
+    context.require_yes(
+        f"Add the --yes flag to delete API token `{printable(token['name'])}` ({token['id']})"
+    )
     await api.call("DeleteAdminToken", {"id": token["id"]})
     print("Admin API token has been deleted.")
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    expired = [token for token in await api.call("ListAdminTokens") if token["expired"]]
-    if not context.values["yes"]:
-        raise CommandFailed(
-            f"This would delete {len(expired)} admin API tokens, add the --yes flag to proceed."
-        )
-    for token in expired:
-        print(f"Deleting token `{printable(token['name'])}` ({token['id']})")
-        await api.call("DeleteAdminToken", {"id": token["id"]})
-    print(f"{len(expired)} admin API tokens have been deleted.")
+    tokens = await api.call("ListAdminTokens")
+    await delete_all_expired(context, api, tokens, "DeleteAdminToken", "token", "admin API tokens")
 
 
 def changed_scope(scope: list[str], wanted: str) -> list[str]:

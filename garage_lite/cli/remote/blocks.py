@@ -72,12 +72,11 @@ def _deleted(deleted: Any) -> str:
 
 
 async def block_purge(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed(
-            "This permanently deletes every object that uses these blocks, even if a node that is"
-            " offline still has them. First switch all nodes on and run `garage-lite block"
-            " retry-now --all`. Pass the --yes flag to confirm block purge operation."
-        )
+    context.require_yes(
+        "This permanently deletes every object that uses these blocks, even if a node that is"
+        " offline still has them. First switch all nodes on and run `garage-lite block"
+        " retry-now --all`. Pass the --yes flag to confirm block purge operation."
+    )
     done = await api.on_node("PurgeBlocks", context.values["hash"])
     print(
         f"Purged {done['blocksPurged']} blocks: deleted {done['blockRefsPurged']} block refs,"

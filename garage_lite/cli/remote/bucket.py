@@ -6,13 +6,14 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from typing import Any
 
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import (
     Row,
-    comma_separated,
     first_of,
     format_bool,
     format_both_sizes,
@@ -20,9 +21,11 @@ from garage_lite.cli.shell.tables import (
     format_permissions,
     format_time,
     format_time_utc,
+    print_section,
     print_table,
     short_id,
 )
+from garage_lite.core.text.plurals import format_count
 from garage_lite.units import parse_count, parse_duration_ms, parse_size
 
 
@@ -65,7 +68,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     print("\n==== KEYS FOR THIS BUCKET ====")
     keys: list[Row] = [("Permissions", "Access key", "", "Local aliases")]
     for key in bucket["keys"]:
-        local = comma_separated(key["bucketLocalAliases"])
+        local = ",".join(key["bucketLocalAliases"])
         keys.append(
             (format_permissions(key["permissions"]), key["accessKeyId"], key["name"], local)
         )
@@ -112,11 +115,11 @@ def _website(site: dict[str, Any]) -> list[Row]:
 
 def _print_rules(bucket: dict[str, Any]) -> None:
     routing = (bucket.get("websiteConfig") or {}).get("routingRules") or []
-    _print_section("ROUTING RULES", ("When", "Redirect to"), [_routing_row(r) for r in routing])
+    print_section("ROUTING RULES", ("When", "Redirect to"), [_routing_row(r) for r in routing])
     head = "Origins", "Methods", "Headers", "Exposed headers", "Max age"
-    _print_section("CORS RULES", head, [_cors_row(rule) for rule in bucket.get("corsRules") or []])
+    print_section("CORS RULES", head, [_cors_row(rule) for rule in bucket.get("corsRules") or []])
     lifecycle = [_lifecycle_row(rule) for rule in bucket.get("lifecycleRules") or []]
-    _print_section("LIFECYCLE RULES", ("ID", "Status", "Applies to", "Action"), lifecycle)
+    print_section("LIFECYCLE RULES", ("ID", "Status", "Applies to", "Action"), lifecycle)
     print_public_access(bucket)
 
 
@@ -137,7 +140,7 @@ def print_public_access(bucket: dict[str, Any]) -> None:
     public = bucket.get("publicAccess") or {}
     kinds = ("read", "list", "write")
     opened: list[Row] = [(what, name) for what in kinds for name in public.get(what, [])]
-    _print_section("FOR EVERYBODY", ("May", "Which"), opened)
+    print_section("FOR EVERYBODY", ("May", "Which"), opened)
     if public.get("write"):
         print(
             "\nWarning: the bucket policy allows writes or deletions without an access key."
@@ -153,12 +156,12 @@ def _print_protection(bucket: dict[str, Any]) -> None:
         (key["access"], key["accessKeyId"], key["name"], key["prefix"] or "")
         for key in bucket.get("presetKeys", [])
     ]
-    _print_section("KEYS WITH A PRESET", ("Access", "Access key", "", "Prefix"), presets)
+    print_section("KEYS WITH A PRESET", ("Access", "Access key", "", "Prefix"), presets)
     others: list[Row] = [
         (",".join(key["access"]), key["accessKeyId"], key["name"])
         for key in bucket.get("policyKeys", [])
     ]
-    _print_section("KEYS IN THE BUCKET POLICY", ("At most", "Access key", ""), others)
+    print_section("KEYS IN THE BUCKET POLICY", ("At most", "Access key", ""), others)
 
 
 def lock_rows(bucket: dict[str, Any]) -> list[Row]:
@@ -177,7 +180,7 @@ def lock_rows(bucket: dict[str, Any]) -> list[Row]:
 
 def max_retention_text(bucket: dict[str, Any]) -> str:
     if (days := bucket.get("maxRetentionDays")) is not None:
-        return f"{days} day{'' if days == 1 else 's'}"
+        return format_count(days, "day")
     return "that of the vault" if bucket.get("vault") else "none"
 
 
@@ -186,14 +189,7 @@ def retention_text(retention: dict[str, Any] | None) -> str:
     if retention is None:
         return "none"
     unit = "year" if "years" in retention else "day"
-    count = retention[f"{unit}s"]
-    return f"{count} {unit}{'' if count == 1 else 's'}, {retention['mode'].lower()} mode"
-
-
-def _print_section(title: str, head: Row, rows: list[Row]) -> None:
-    if rows:
-        print(f"\n==== {title} ====")
-        print_table([head, *rows])
+    return f"{format_count(retention[unit + 's'], unit)}, {retention['mode'].lower()} mode"
 
 
 def _routing_row(rule: dict[str, Any]) -> Row:
@@ -224,7 +220,7 @@ def _cors_row(rule: dict[str, Any]) -> Row:
     lists = ("AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader")
     age = rule.get("MaxAgeSeconds")
     return (
-        *(comma_separated(rule.get(name) or ()) for name in lists),
+        *(",".join(rule.get(name) or ()) for name in lists),
         "" if age is None else f"{age} s",
     )
 
@@ -271,7 +267,7 @@ async def list_buckets(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    print_bucket(await _find(api, context.values["bucket"]))
+    print_bucket(await api.find_bucket(context.values["bucket"]))
 
 
 async def create(context: Context, api: Api) -> None:
@@ -280,7 +276,7 @@ async def create(context: Context, api: Api) -> None:
 
 async def delete(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await _find(api, name)
+    bucket = await api.find_bucket(name)
     if any(alias != name for alias in bucket["globalAliases"]):
         raise CommandFailed(
             f"Bucket {name} still has other global aliases. Use `garage-lite bucket unalias` to "
@@ -307,7 +303,7 @@ async def delete(context: Context, api: Api) -> None:
 
 
 async def alias(context: Context, api: Api) -> None:
-    bucket = await _find(api, context.values["bucket"])
+    bucket = await api.find_bucket(context.values["bucket"])
     body = {"bucketId": bucket["id"]}
     if context.values["local"] is None:
         body["globalAlias"] = context.values["new_name"]
@@ -341,7 +337,7 @@ async def deny(context: Context, api: Api) -> None:
 
 async def _permit(context: Context, api: Api, operation: str) -> None:
     values = context.values
-    bucket = await _find(api, values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     key = await find_key(api, values["key"])
     body = {
         "bucketId": bucket["id"],
@@ -364,7 +360,7 @@ async def website(context: Context, api: Api) -> None:
     values = context.values
     if values["allow"] == values["deny"]:
         raise CommandFailed("You must specify exactly one flag, either --allow or --deny")
-    bucket = await _find(api, values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     access: dict[str, Any] = {"enabled": False}
     if values["allow"]:
         before = bucket.get("websiteConfig") or {}
@@ -386,24 +382,18 @@ async def set_quotas(context: Context, api: Api) -> None:
         )
     quotas: dict[str, int | None] = {}
     if values["max_size"] is not None:
-        quotas["maxSize"] = _limit(values["max_size"], "size")
+        quotas["maxSize"] = _limit(values["max_size"], parse_size, "Invalid size specified: ")
     if values["max_objects"] is not None:
-        quotas["maxObjects"] = _limit(values["max_objects"], "number")
-    bucket = await _find(api, values["bucket"])
+        quotas["maxObjects"] = _limit(values["max_objects"], parse_count, "Invalid number: ")
+    bucket = await api.find_bucket(values["bucket"])
     body = {"id": bucket["id"], "body": {"quotas": {**bucket["quotas"], **quotas}}}
     print_bucket(await api.call("UpdateBucket", body))
 
 
-def _limit(text: str, kind: str) -> int | None:
+def _limit(text: str, parse: Callable[[str], int], prefix: str) -> int | None:
     if text.strip().lower() in ("none", "off", "unlimited"):
         return None
-    try:
-        if kind == "size":
-            return parse_size(text)
-        return parse_count(text)
-    except ValueError as error:
-        prefix = "Invalid size specified" if kind == "size" else "Invalid number"
-        raise CommandFailed(f"{prefix}: {error}") from error
+    return parsed(parse, text, prefix)
 
 
 async def encryption(context: Context, api: Api) -> None:
@@ -420,7 +410,7 @@ async def encryption(context: Context, api: Api) -> None:
         enabled = (await api.call("GetNewBucketEncryption"))["enabled"]
         print(f"Default encryption of new buckets: {'enabled' if enabled else 'disabled'}")
     else:
-        bucket = await _find(api, values["bucket"])
+        bucket = await api.find_bucket(values["bucket"])
         if changes:
             bucket = await api.call("SetBucketEncryption", {"bucketId": bucket["id"], **wanted})
         print(f"Default encryption: {'enabled' if bucket.get('encryption') else 'disabled'}")
@@ -434,21 +424,17 @@ async def encryption(context: Context, api: Api) -> None:
 
 
 async def cleanup_uploads(context: Context, api: Api) -> None:
-    try:
-        older_than_ms = parse_duration_ms(context.values["older_than"] or "1d")
-    except ValueError as error:
-        raise CommandFailed(
-            f"Invalid duration passed for --older-than parameter: {error}"
-        ) from error
+    invalid = "Invalid duration passed for --older-than parameter: "
+    older_than_ms = parsed(parse_duration_ms, context.values["older_than"] or "1d", invalid)
     for name in context.values["bucket"]:
-        bucket = (await _find(api, name))["id"]
+        bucket = (await api.find_bucket(name))["id"]
         body = {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
         deleted = (await api.call("CleanupIncompleteUploads", body))["uploadsDeleted"]
         print(f"{short_id(bucket)}: {deleted or 'no'} uploads deleted")
 
 
 async def inspect_object(context: Context, api: Api) -> None:
-    bucket = await _find(api, context.values["bucket"])
+    bucket = await api.find_bucket(context.values["bucket"])
     body = {"bucketId": bucket["id"], "key": context.values["object"]}
     found = await api.call("InspectObject", body)
     for version in found["versions"]:
@@ -494,8 +480,3 @@ def _print_version(found: dict[str, Any], version: dict[str, Any]) -> None:
             place = f"{block['partNumber']:4}", f"{block['offset']:9}"
             table.append((*place, block["hash"], f"{block['size']:9}"))
         print_table(table)
-
-
-async def _find(api: Api, pattern: str) -> dict[str, Any]:
-    bucket: dict[str, Any] = await api.call("GetBucketInfo", {"search": pattern})
-    return bucket

@@ -10,7 +10,15 @@ from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
-from garage_lite.cli.shell.tables import Row, format_time, format_time_utc, print_table
+from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.tables import (
+    Row,
+    format_time,
+    format_time_utc,
+    print_list,
+    print_section,
+    print_table,
+)
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
 from garage_lite.core.text.normalize import printable
@@ -24,7 +32,7 @@ Job = dict[str, Any]
 async def restore(context: Context, api: Api) -> None:
     values = context.values
     to = _time("--to", values["to"])
-    bucket = await api.call("GetBucketInfo", {"search": values["bucket"]})
+    bucket = await api.find_bucket(values["bucket"])
     request = {"bucketId": bucket["id"], "to": to, "prefix": values["prefix"]}
     try:
         job = await api.call("RestoreBucket", {**request, "confirm": values["yes"]}, named=False)
@@ -45,7 +53,7 @@ async def restore(context: Context, api: Api) -> None:
 
 async def status(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await api.call("GetBucketInfo", {"search": name})
+    bucket = await api.find_bucket(name)
     jobs = await api.call("ListBucketRestores", {"bucketId": bucket["id"]})
     running = [job for job in jobs if job["state"] == "running"]
     if context.values["cancel"]:
@@ -94,7 +102,7 @@ async def purge_writes(context: Context, api: Api) -> None:
     request = {"accessKeyId": key, "allKeys": values["all_keys"]}
     request["after"] = _time("--after", values["after"])
     request["before"] = None if values["before"] is None else _time("--before", values["before"])
-    request["bucketId"] = (await api.call("GetBucketInfo", {"search": name}))["id"]
+    request["bucketId"] = (await api.find_bucket(name))["id"]
     operation = "PurgeBucketWrites" if values["yes"] else "PreviewBucketPurge"
     job = await api.call(operation, request, named=False)
     print(f"==== {'PREVIEW' if job['preview'] else 'PURGE'} ====")
@@ -125,14 +133,12 @@ def _print_purge(job: Job) -> None:
         (f"Unfinished uploads {verb}", job["uploads"]),
     ]
     _print_tallies(job, tallies, [], "Cannot be removed")
-    if job["writers"]:
-        print("\n==== ALL WRITES IN THAT PERIOD ====")
-        rows: list[Row] = [("Key", "Name", "Writes", "Size")]
-        for each in job["writers"]:
-            name = "(deleted)" if each["name"] is None else each["name"]
-            key = (each["accessKeyId"], name) if each["accessKeyId"] else ("(not recorded)", "")
-            rows.append((*key, str(each["writes"]), format_size(each["bytes"])))
-        print_table(rows)
+    rows: list[Row] = []
+    for each in job["writers"]:
+        name = "(deleted)" if each["name"] is None else each["name"]
+        key = (each["accessKeyId"], name) if each["accessKeyId"] else ("(not recorded)", "")
+        rows.append((*key, str(each["writes"]), format_size(each["bytes"])))
+    print_section("ALL WRITES IN THAT PERIOD", ("Key", "Name", "Writes", "Size"), rows)
 
 
 def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
@@ -165,10 +171,8 @@ def _command(*words: str) -> str:
 
 def _time(option: str, text: str) -> str:
     now = datetime.fromtimestamp(SystemClock().now_us() / 1e6, UTC)
-    try:
-        return parse_time(text, now).isoformat(timespec="milliseconds")
-    except ValueError as error:
-        raise CommandFailed(f"{option}: {error}") from error
+    moment = parsed(partial(parse_time, now=now), text, f"{option}: ")
+    return moment.isoformat(timespec="milliseconds")
 
 
 async def _wait(
@@ -215,9 +219,7 @@ def _print_tallies(job: Job, tallies: list[tuple[str, Any]], more: list[Row], fa
 
 
 def _print_keys(title: str, lines: list[str], total: int) -> None:
-    if lines:
-        print(f"\n==== {title.upper()} ====")
-        print("\n".join(map(printable, lines)))
+    print_list(title.upper(), lines)
     if total > len(lines):
         print(f"... and {total - len(lines)} more")
 

@@ -90,8 +90,7 @@ async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
 
 
 async def remove(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed("Add --yes to stop serving HTTPS and delete the certificates.")
+    context.require_yes("Add --yes to stop serving HTTPS and delete the certificates.")
     await api.call("DeleteHttpsSettings")
     print("This node has no domain now. You can stop forwarding ports 80 and 443 to it.")
 

@@ -4,6 +4,7 @@ remedies.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, Context
@@ -64,13 +65,16 @@ async def _remarks_from_status(api: Api, health: dict[str, Any]) -> list[str]:
     return ["A node is offline or is still receiving its data. See `garage-lite status`."]
 
 
-def summary_lines(found: dict[str, Any]) -> list[str]:
-    """Return one line for each problem, notice and warning in a ListClusterTroubles response."""
-    return [*(_sentence({**each, "turn": "begun"}) for each in found["troubles"]), *_remarks(found)]
+def summary_lines(found: dict[str, Any], without: Container[str]) -> list[str]:
+    """Return one line for each problem, notice and warning in a ListClusterTroubles response,
+    except for the kinds in `without`."""
+    troubles = [each for each in found["troubles"] if each["kind"] not in without]
+    return [*(_sentence({**each, "turn": "begun"}) for each in troubles), *_remarks(found, without)]
 
 
-def _remarks(found: dict[str, Any]) -> list[str]:
-    lines = [notice_text(each["kind"], each["names"]) for each in found.get("notices", ())]
+def _remarks(found: dict[str, Any], without: Container[str] = ()) -> list[str]:
+    notices = [each for each in found.get("notices", ()) if each["kind"] not in without]
+    lines = [notice_text(each["kind"], each["names"]) for each in notices]
     lines += map(zone_warning_text, found.get("zoneWarnings", ()))
     return [printable(line) for line in lines]
 

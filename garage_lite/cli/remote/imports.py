@@ -12,7 +12,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import read_certificate
 from garage_lite.cli.shell.run import with_node
-from garage_lite.cli.shell.tables import Row, age, format_time, print_table
+from garage_lite.cli.shell.tables import Row, age, format_time, print_list, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
@@ -167,7 +167,7 @@ def _print_report(job: Job) -> None:
         for bucket in job["buckets"]
         for note in bucket["settings"]
     ]
-    _print_section("SETTINGS", settings + [note["message"] for note in job["keys"]])
+    print_list("SETTINGS", settings + [note["message"] for note in job["keys"]])
     notes = [
         f"{note['bucket']}/{note['key']}"
         + (f" and {note['count'] - 1} more" if note["count"] > 1 else "")
@@ -180,18 +180,12 @@ def _print_report(job: Job) -> None:
             f"{format_count(counts['gone'], 'object')} disappeared from the source during the "
             "import."
         )
-    _print_section("NOTES", notes)
+    print_list("NOTES", notes)
     missed = [f"{each['name']}: {each['error']}" for each in job["buckets"] if each["error"]]
     missed += [f"{each['bucket']}/{each['key']}: {each['message']}" for each in job["failures"]]
     if more := counts["failed"] + counts["conflicts"] - len(job["failures"]):
         missed.append(f"... and {more} more")
-    _print_section("NOT COPIED", missed)
-
-
-def _print_section(title: str, lines: list[str]) -> None:
-    if lines:
-        print(f"\n==== {title} ====")
-        print("\n".join(map(printable, lines)))
+    print_list("NOT COPIED", missed)
 
 
 def _check_outcome(job: Job) -> None:

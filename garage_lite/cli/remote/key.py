@@ -10,12 +10,12 @@ from typing import Any
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import (
     Row,
-    comma_separated,
     first_of,
     format_bool,
     format_date,
     format_permissions,
     format_time,
+    print_section,
     print_table,
     short_id,
 )
@@ -77,25 +77,31 @@ async def delete(context: Context, api: Api) -> None:
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    expired = [key for key in await api.list_all("ListKeys") if key["expired"]]
-    if not context.values["yes"]:
-        raise CommandFailed(
-            f"This would delete {len(expired)} access keys, add the --yes flag to proceed."
-        )
-    for key in expired:
-        print(f"Deleting access key `{printable(key['name'])}` ({key['id']})")
-        await api.call("DeleteKey", {"id": key["id"]})
-    print(f"{len(expired)} access keys have been deleted.")
+    keys = await api.list_all("ListKeys")
+    await delete_all_expired(context, api, keys, "DeleteKey", "access key", "access keys")
+
+
+async def delete_all_expired(
+    context: Context, api: Api, rows: list[Any], operation: str, noun: str, plural: str
+) -> None:
+    """Delete the expired ones among the listed keys or tokens, if --yes was given."""
+    expired = [row for row in rows if row["expired"]]
+    context.require_yes(
+        f"This would delete {len(expired)} {plural}, add the --yes flag to proceed."
+    )
+    for row in expired:
+        print(f"Deleting {noun} `{printable(row['name'])}` ({row['id']})")
+        await api.call(operation, {"id": row["id"]})
+    print(f"{len(expired)} {plural} have been deleted.")
 
 
 async def import_key(context: Context, api: Api) -> None:
     values = context.values
-    if not values["yes"]:
-        raise CommandFailed(
-            "This command imports a key that was created by Garage, MinIO or another S3 server. "
-            "If you want to create a new key, use `garage-lite key create` instead. Add the --yes "
-            "flag if you really want to import a key."
-        )
+    context.require_yes(
+        "This command imports a key that was created by Garage, MinIO or another S3 server. "
+        "If you want to create a new key, use `garage-lite key create` instead. Add the --yes "
+        "flag if you really want to import a key."
+    )
     key = {"accessKeyId": values["key_id"], "secretAccessKey": values["secret_key"]}
     imported = await api.call("ImportKey", {**key, "name": values["n"] or "Imported key"})
     _print_key(imported)
@@ -180,17 +186,14 @@ def _print_key(key: dict[str, Any]) -> None:
         ("Can create buckets:", format_bool(key["permissions"].get("createBucket"))),
     ]
     print_table(rows)
-    if presets := key.get("presets"):
-        print("\n==== PRESETS FOR THIS KEY ====")
-        rows = [(each["access"], each["bucketName"], each["prefix"] or "") for each in presets]
-        print_table([("Access", "Bucket", "Prefix"), *rows])
-    if others := key.get("policyBuckets"):
-        print("\n==== BUCKET POLICIES THAT NAME THIS KEY ====")
-        rows = [(",".join(each["access"]), each["bucketName"]) for each in others]
-        print_table([("At most", "Bucket"), *rows])
+    presets, others = key.get("presets") or (), key.get("policyBuckets") or ()
+    rows = [(each["access"], each["bucketName"], each["prefix"] or "") for each in presets]
+    print_section("PRESETS FOR THIS KEY", ("Access", "Bucket", "Prefix"), rows)
+    rows = [(",".join(each["access"]), each["bucketName"]) for each in others]
+    print_section("BUCKET POLICIES THAT NAME THIS KEY", ("At most", "Bucket"), rows)
     print("\n==== BUCKETS FOR THIS KEY ====")
     buckets: list[Row] = [("Permissions", "ID", "Global aliases", "Local aliases")]
     for bucket in key["buckets"]:
-        names = first_of(bucket["globalAliases"]), comma_separated(bucket["localAliases"])
+        names = first_of(bucket["globalAliases"]), ",".join(bucket["localAliases"])
         buckets.append((format_permissions(bucket["permissions"]), short_id(bucket["id"]), *names))
     print_table(buckets)

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, capacity, comma_separated, print_table, short_id
+from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.tables import Row, capacity, print_table, short_id
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_size
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
@@ -19,7 +20,7 @@ _HINT = (
 
 
 def tags(role: dict[str, Any]) -> str:
-    return f"[{comma_separated(role.get('tags') or [])}]"
+    return f"[{','.join(role.get('tags') or [])}]"
 
 
 async def show(context: Context, api: Api) -> None:
@@ -108,10 +109,7 @@ def _warn_about_zones(zones: dict[str, str]) -> None:
 def _size(text: str | None) -> int | None:
     if text is None:
         return None
-    try:
-        size = parse_size(text)
-    except ValueError as error:
-        raise CommandFailed(f"-c: {error}") from error
+    size = parsed(parse_size, text, "-c: ")
     if size == 0:
         raise CommandFailed(
             "-c: the capacity must not be 0; use -g for a gateway, which stores no data"
@@ -159,8 +157,7 @@ async def apply(context: Context, api: Api) -> None:
 
 
 async def revert(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed("Please add the --yes flag to run the layout revert operation")
+    context.require_yes("Please add the --yes flag to run the layout revert operation")
     await api.call("RevertClusterLayout")
     print("All proposed role changes in cluster layout have been canceled.")
 

@@ -32,8 +32,8 @@ RepairByNode = dict[str, dict[str, Any] | None]
 """The status of the repair's worker on each node, if the node has one."""
 
 
-async def fetch_workers(api: Api, all_nodes: bool, node: str | None) -> WorkersByNode:
-    responses = await api.on_nodes("ListWorkers", all_nodes, {}, node=node)
+async def _fetch_workers(context: Context, api: Api) -> WorkersByNode:
+    responses = await _on_nodes(context, api, "ListWorkers", {})
     return {
         name: {worker["id"]: worker for worker in workers}
         for name, workers in responses["success"].items()
@@ -41,22 +41,17 @@ async def fetch_workers(api: Api, all_nodes: bool, node: str | None) -> WorkersB
 
 
 async def _follow_repair(
-    api: Api,
-    what: str,
-    before: WorkersByNode,
-    all_nodes: bool,
-    node: str | None,
-    launched: list[str],
+    context: Context, api: Api, before: WorkersByNode, launched: list[str]
 ) -> None:
     """Wait until the repair has finished on the nodes where it was launched, and print the results.
 
     Raises CommandFailed if the repair had errors or its worker disappeared.
     """
-    polls = 0
+    what, polls = context.values["what"], 0
 
     async def refresh(_: object = None) -> RepairByNode:
         nonlocal polls
-        seen = await fetch_workers(api, all_nodes, node)
+        seen = await _fetch_workers(context, api)
         polls += 1
         return {
             name: _repair_worker(what, seen.get(name, {}), before.get(name, {}))
@@ -271,17 +266,15 @@ async def repair(context: Context, api: Api) -> None:
     what, step = values["what"], values["step"]
     if (what == "scrub") != (step is not None):
         raise CommandFailed("expected: repair scrub start|pause|resume|cancel, or another repair")
-    if not values["yes"]:
-        raise CommandFailed("Please add --yes to start the repair operation")
+    context.require_yes("Please add --yes to start the repair operation")
     kind: Any = {"scrub": step} if what == "scrub" else _REPAIR_NAMES.get(what, what)
-    where = values["all_nodes"], values["node"]
-    before = await fetch_workers(api, *where) if values["follow"] else {}
+    before = await _fetch_workers(context, api) if values["follow"] else {}
     responses = await _on_nodes(context, api, "LaunchRepairOperation", {"repairType": kind})
     rows: list[Row] = [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
     rows += [(short_id(node), "Repair launched") for node in responses["success"]]
     print_table(rows)
     if values["follow"] and step in (None, "start", "resume"):
-        await _follow_repair(api, what, before, *where, list(responses["success"]))
+        await _follow_repair(context, api, before, list(responses["success"]))
     _check_all(responses)
 
 

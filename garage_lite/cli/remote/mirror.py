@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
-from garage_lite.cli.shell.inputs import read_certificate
+from garage_lite.cli.shell.inputs import parsed, read_certificate
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_table
 from garage_lite.cli.shell.terminal import print_error, print_warning
@@ -58,10 +58,8 @@ def change(context: Context) -> None:
 
 
 async def _change(changes: dict[str, Any], context: Context, api: Api) -> None:
-    values = context.values
-    _print_settings(
-        await api.call("UpdateMirror", {"name": values["name"], **changes}, named=False)
-    )
+    request = {"name": context.values["name"], **changes}
+    _print_settings(await api.call("UpdateMirror", request, named=False))
 
 
 def _options(context: Context) -> dict[str, Any]:
@@ -77,10 +75,7 @@ def _options(context: Context) -> dict[str, Any]:
 
 
 def _seconds(text: str | None) -> int | None:
-    try:
-        return None if text is None else parse_duration_ms(_WORDS.get(text, text)) // 1000
-    except ValueError as error:
-        raise CommandFailed(str(error)) from error
+    return None if text is None else parsed(parse_duration_ms, _WORDS.get(text, text)) // 1000
 
 
 def _credentials(context: Context) -> dict[str, str]:
@@ -161,8 +156,7 @@ async def status(context: Context, api: Api) -> int:
 
 
 async def remove(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed("Add --yes to remove the mirror. Its copy stays on the other server.")
+    context.require_yes("Add --yes to remove the mirror. Its copy stays on the other server.")
     result = await api.call("DeleteMirror", {"name": context.values["name"]}, named=False)
     print("The mirror was removed. Its copy stays on the other server.")
     for key in result["unfinishedUploads"]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.core.text.normalize import printable
@@ -26,7 +27,9 @@ async def connect(context: Context, api: Api) -> None:
 async def invite(context: Context, api: Api) -> None:
     """Create an invitation and print its join string on a separate line, with instructions."""
     duration = context.values["expires_in"]
-    body = {} if duration is None else {"expiresInSecs": _seconds(duration)}
+    body = {}
+    if duration is not None:
+        body["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
     invitation = await api.call("InviteClusterNode", body)
     if context.values["quiet"]:
         print(invitation["joinString"])
@@ -36,13 +39,6 @@ async def invite(context: Context, api: Api) -> None:
     print(f"It will look for this node at {', '.join(invitation['addresses'])}.")
     print("Anyone who has this line can use it to join once, so send it securely. To revoke it:")
     print(f"\n    garage-lite node revoke {invitation['id']}")
-
-
-def _seconds(text: str) -> int:
-    try:
-        return parse_duration_ms(text) // 1000
-    except ValueError as error:
-        raise CommandFailed(f"--expires-in: {error}") from error
 
 
 async def invitations(context: Context, api: Api) -> None:
@@ -74,11 +70,10 @@ async def admit(context: Context, api: Api) -> None:
 
 
 async def remove(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed(
-            "The node will be removed from the cluster, even if it still holds data. If it is "
-            "only offline, switch it on again instead. Add --yes to confirm."
-        )
+    context.require_yes(
+        "The node will be removed from the cluster, even if it still holds data. If it is "
+        "only offline, switch it on again instead. Add --yes to confirm."
+    )
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:
         status = await api.call("GetClusterStatus")
@@ -112,10 +107,7 @@ async def limit(context: Context, api: Api) -> None:
 def _limit_bytes(text: str) -> int | None:
     if text.strip().lower() in ("none", "off", "unlimited"):
         return None
-    try:
-        return parse_size(text)
-    except ValueError as error:
-        raise CommandFailed(f"{error}, or `none` for no limit") from error
+    return parsed(parse_size, text, suffix=", or `none` for no limit")
 
 
 def _limit_cells(shown: dict[str, Any] | None) -> tuple[str, str]:

@@ -53,8 +53,7 @@ async def send_test(context: Context, api: Api) -> None:
 
 
 async def delete_target(context: Context, api: Api) -> None:
-    if not context.values["yes"]:
-        raise CommandFailed("Add --yes to delete the target and drop the events queued for it.")
+    context.require_yes("Add --yes to delete the target and drop the events queued for it.")
     await api.call("DeleteNotificationTarget", {"name": context.values["target"]})
     print("The target was deleted.")
 
@@ -77,7 +76,7 @@ async def remove_rule(context: Context, api: Api) -> None:
 
 async def _call_on_bucket(context: Context, api: Api, name: str, fields: dict[str, Any]) -> None:
     """Call an operation on the bucket's rules, and print the rules that it returns."""
-    bucket = await api.call("GetBucketInfo", {"search": context.values["bucket"]})
+    bucket = await api.find_bucket(context.values["bucket"])
     rows: list[Row] = [("ID", "Target", "Prefix", "Suffix", "Events")]
     for rule in await api.call(name, {"bucketId": bucket["id"], **fields}):
         filters = rule["prefix"] or "-", rule["suffix"] or "-"

@@ -25,7 +25,7 @@ async def object_lock(context: Context, api: Api) -> None:
         raise CommandFailed(
             "--no-default-retention can't be combined with --days, --years or --mode."
         )
-    bucket = await _find(api, values)
+    bucket = await api.find_bucket(values["bucket"])
     if values["enable"] or period or mode or remove:
         if "objectLock" not in bucket and not values["enable"]:
             raise CommandFailed(
@@ -46,7 +46,7 @@ async def max_retention(context: Context, api: Api) -> None:
     period, remove = _period(values), values["remove"]
     if remove and period:
         raise CommandFailed("--remove can't be combined with --days or --years.")
-    bucket = await _find(api, values)
+    bucket = await api.find_bucket(values["bucket"])
     if period or remove:
         days = days_of_years(period["years"]) if "years" in period else period.get("days")
         body = {"bucketId": bucket["id"], "days": days, "remove": remove}
@@ -107,13 +107,8 @@ async def remove_preset(context: Context, api: Api) -> None:
 
 
 async def _target(api: Api, values: Values) -> dict[str, Any]:
-    bucket, key = await _find(api, values), await find_key(api, values["key"])
+    bucket, key = await api.find_bucket(values["bucket"]), await find_key(api, values["key"])
     return {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"], "prefix": values["prefix"]}
-
-
-async def _find(api: Api, values: Values) -> dict[str, Any]:
-    bucket: dict[str, Any] = await api.call("GetBucketInfo", {"search": values["bucket"]})
-    return bucket
 
 
 def _count(values: Values, unit: str) -> int:

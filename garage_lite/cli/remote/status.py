@@ -82,14 +82,7 @@ async def _troubles(api: Api) -> dict[str, Any]:
 
 def _print_troubles(found: dict[str, Any]) -> None:
     """Print the problems that the tables do not show, to stderr because scripts parse stdout."""
-    lines = summary_lines(
-        {
-            "troubles": [each for each in found["troubles"] if each["kind"] not in _SHOWN],
-            "notices": [each for each in found.get("notices", ()) if each["kind"] not in _SHOWN],
-            "zoneWarnings": found.get("zoneWarnings", ()),
-        }
-    )
-    if lines:
+    if lines := summary_lines(found, without=_SHOWN):
         sys.stdout.flush()
         print("", *lines, "For details, run `garage-lite troubles`.", sep="\n", file=sys.stderr)
 
@@ -117,27 +110,22 @@ def _healthy(node: dict[str, Any], staged: set[str]) -> Row:
     if node.get("relayed"):
         address += " (relayed)"
     start = (short_id(node["id"]), node.get("hostname") or "?", address)
-    role = node.get("role")
-    if role is None:
-        return (*start, "", "", _without_role(node, staged), "", *last)
-    return (
-        *start,
-        tags(role),
-        role["zone"],
-        capacity(role.get("capacity")),
-        _available(node, role),
-        *last,
-    )
+    available = "" if node.get("role") is None else _available(node, node["role"])
+    return (*start, *_role_cells(node, staged), available, *last)
 
 
 def _failed(node: dict[str, Any], staged: set[str]) -> Row:
     seen = node.get("lastSeenSecsAgo")
     last_seen = "never seen" if seen is None else age(seen)
     start = (short_id(node["id"]), node.get("hostname") or "?")
+    return (*start, *_role_cells(node, staged), last_seen)
+
+
+def _role_cells(node: dict[str, Any], staged: set[str]) -> Row:
     role = node.get("role")
     if role is None:
-        return (*start, "", "", _without_role(node, staged), last_seen)
-    return (*start, tags(role), role["zone"], capacity(role.get("capacity")), last_seen)
+        return "", "", _without_role(node, staged)
+    return tags(role), role["zone"], capacity(role.get("capacity"))
 
 
 def _without_role(node: dict[str, Any], staged: set[str]) -> str:

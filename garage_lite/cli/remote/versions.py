@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
 
+from garage_lite.cli.remote.access import switch_setting
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import print_table
@@ -16,14 +17,8 @@ _EXAMPLES_MAX: Final = 10
 
 
 async def versioning(context: Context, api: Api) -> None:
-    values = context.values
-    if values["enable"] and values["suspend"]:
-        raise CommandFailed("--enable and --suspend cannot be combined")
-    bucket = await api.call("GetBucketInfo", {"search": values["bucket"]})
-    is_change = values["enable"] or values["suspend"]
-    if is_change:
-        wanted = {"bucketId": bucket["id"], "enabled": bool(values["enable"])}
-        bucket = await api.call("SetBucketVersioning", wanted)
+    bucket = await switch_setting(context, api, "SetBucketVersioning", off="suspend")
+    is_change = context.values["enable"] or context.values["suspend"]
     rows = [("Versioning:", bucket.get("versioning", "off").lower())]
     if "versioning" in bucket and not is_change:
         total, _ = await _add_up(
@@ -37,7 +32,7 @@ async def versioning(context: Context, api: Api) -> None:
 
 
 async def empty(context: Context, api: Api) -> None:
-    bucket = await api.call("GetBucketInfo", {"search": context.values["bucket"]})
+    bucket = await api.find_bucket(context.values["bucket"])
     if not context.values["yes"]:
         name = ", ".join(bucket["globalAliases"]) or bucket["id"]
         size = format_size(bucket["bytes"] + bucket["unfinishedMultipartUploadBytes"])

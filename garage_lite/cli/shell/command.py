@@ -56,7 +56,9 @@ Commands = Mapping[tuple[str, ...], Command]
 def value_option(
     name: str, value: str, about: str, short: str | None = None, kind: str | None = None
 ) -> Option:
-    """Define an option that has a value. `value` is its placeholder in the help text."""
+    """Define an option that has a value. `value` is its placeholder in the help text. The
+    placeholder FILE implies the kind `file`."""
+    kind = "file" if value == "FILE" else kind
     return Option((short, name) if short else (name,), about, value, kind=kind)
 
 

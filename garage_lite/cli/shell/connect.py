@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.inputs import parsed
 from garage_lite.config import require_rpc_secret, rpc_address
 from garage_lite.config.secret_files import choose_secret, parse_rpc_secret
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -26,10 +27,7 @@ def find_peer(context: Context) -> Peer:
     """Return the node to connect to. Raises CommandFailed or ConfigError if it cannot be
     determined."""
     if context.flags.rpc_host is not None:
-        try:
-            return parse_peer(context.flags.rpc_host)
-        except ValueError as error:
-            raise CommandFailed(f"--rpc-host: {error}") from error
+        return parsed(parse_peer, context.flags.rpc_host, "--rpc-host: ")
     config = context.config
     try:
         node = read_node_id(LocalFiles(), config.metadata_dir)

@@ -65,6 +65,10 @@ class Api:
             more = len(page)
         return rows
 
+    async def find_bucket(self, pattern: str) -> dict[str, Any]:
+        """Look up a bucket by global alias, id or id prefix."""
+        return dict(await self.call("GetBucketInfo", {"search": pattern}))
+
     async def on_node(self, operation: str, body: Any = None, *, node: str | None = None) -> Any:
         """Call a per-node operation on one node and return its response. See `on_nodes` for
         `node`."""
@@ -114,6 +118,11 @@ class Context:
             allow_world_readable_secrets=values["allow_world_readable_secrets"] or None,
         ).with_environment(environ)
         self._config: Config | None = None
+
+    def require_yes(self, message: str) -> None:
+        """Raise CommandFailed with `message` unless --yes was given."""
+        if not self.values["yes"]:
+            raise CommandFailed(message)
 
     @property
     def config(self) -> Config:

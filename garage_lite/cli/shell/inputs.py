@@ -1,13 +1,24 @@
-"""Reads the files that a command line names."""
+"""Parses the values of a command line, and reads the files that it names."""
 
 from __future__ import annotations
 
 import sys
-from typing import Final
+from collections.abc import Callable
+from typing import Final, TypeVar
 
 from garage_lite.cli.shell.context import CommandFailed
 
+T = TypeVar("T")
+
 _CERTIFICATE_BYTES_MAX: Final = 64 * 1024
+
+
+def parsed(parse: Callable[[str], T], text: str, prefix: str = "", suffix: str = "") -> T:
+    """Parse a value. A ValueError becomes a CommandFailed with `prefix` and `suffix`."""
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise CommandFailed(f"{prefix}{error}{suffix}") from error
 
 
 def read_file(path: str, size: int, failure: str = "Can't read", *, stdin: bool = False) -> bytes:

@@ -170,10 +170,8 @@ class _Reader:
         while letters:
             name, letters = f"-{letters[0]}", letters[1:]
             option = self._find(name, known)
-            if option.value is None:
-                self._set(name, option, None)
-            else:
-                self._set(name, option, letters.removeprefix("=") if letters else None)
+            self._set(name, option, letters.removeprefix("=") if letters else None)
+            if option.value is not None:
                 break
         return option
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
@@ -114,5 +114,15 @@ def or_dash(value: Any) -> str:
     return "-" if value is None else str(value)
 
 
-def comma_separated(values: Iterable[str]) -> str:
-    return ",".join(values)
+def print_section(title: str, head: Row, rows: Sequence[Row]) -> None:
+    """Print a table under a title, unless it has no rows."""
+    if rows:
+        print(f"\n==== {title} ====")
+        print_table([head, *rows])
+
+
+def print_list(title: str, lines: Sequence[str]) -> None:
+    """Print lines under a title, unless there are none."""
+    if lines:
+        print(f"\n==== {title} ====")
+        print("\n".join(map(printable, lines)))
