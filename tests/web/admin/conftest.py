@@ -119,8 +119,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )
-    sync = lone_sync(disk, HERE)
-    meta = str(tmp_path)
+    sync, meta = lone_sync(disk, HERE), str(tmp_path)
     record = await LossRecord.load(files, meta, 0)
     workers = Workers(
         blocks.store,
