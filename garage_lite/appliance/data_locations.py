@@ -81,10 +81,10 @@ def probe_location(files: Files, path: str, entropy: Entropy, clock: Clock) -> D
             file.close()
             files.remove(probe_path)
     except PermissionError:
-        return _with_problem(place, "permission")
+        return replace(place, problem="permission")
     except OSError:
-        return _with_problem(place, "readonly")
-    return replace(place, speed=speed) if same else _with_problem(place, "broken")
+        return replace(place, problem="readonly")
+    return replace(place, speed=speed) if same else replace(place, problem="broken")
 
 
 def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
@@ -127,9 +127,7 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
     elif not problem and not holds and free < FREE_BYTES_MIN:
         problem = "small"
     name = model(files, mount.device)
-    return DataLocation(
-        path, free, total, kind, name, mount.file_system, holds, problem, mount.device
-    )
+    return DataLocation(path, free, total, kind, name, holds, problem, mount.device)
 
 
 def _owner(files: Files, path: str) -> str:
@@ -148,7 +146,3 @@ def _has_foreign_files(names: list[str]) -> bool:
 
 def _is_below(path: str, directory: str) -> bool:
     return directory == "/" or path == directory or path.startswith(f"{directory}/")
-
-
-def _with_problem(place: DataLocation, problem: str) -> DataLocation:
-    return replace(place, problem=problem)

@@ -148,9 +148,7 @@ async def _run(options: ApplianceOptions) -> int:
                 advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
             )
             await stop.enter_async_context(
-                publishing_setup_notice(
-                    console, files, code_files, list(console_listeners.ports.values())
-                )
+                publishing_setup_notice(console, code_files, list(console_listeners.ports.values()))
             )
             await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
             notifier.ready()
@@ -359,12 +357,7 @@ class Appliance:
                     limit = max(plan.capacity, STORAGE_LIMIT_BYTES_MIN)
                     await node.space.set_limit(limit)
                 await assign_role(node, plan)
-                replace_whole(
-                    self._files,
-                    self._options.directory,
-                    CONFIG_NAME,
-                    garage_toml(plan, self._options, self._is_joined(plan)).encode(),
-                )
+                self._write_config(plan, CONFIG_NAME)
             except BaseException:
                 await self.stop()
                 raise
@@ -375,14 +368,7 @@ class Appliance:
         draft = f"{self._config_path}.draft"
         try:
             make_directory_durably(self._files, metadata_dir)
-            text = garage_toml(plan, self._options, self._is_joined(plan))
-            await asyncio.to_thread(
-                replace_whole,
-                self._files,
-                self._options.directory,
-                f"{CONFIG_NAME}.draft",
-                text.encode(),
-            )
+            await asyncio.to_thread(self._write_config, plan, f"{CONFIG_NAME}.draft")
         except OSError as error:
             raise DataDirError(f"can't write to {plan.path}: {error.strerror}") from error
         secret_file = f"{metadata_dir}/rpc_secret"
@@ -397,6 +383,10 @@ class Appliance:
         elif not self._is_joined(plan) and not self._files.exists(secret_file):
             write_secret(secret_file, self._entropy.token(RPC_SECRET_BYTES).hex())
         return load(draft, GlobalFlags())
+
+    def _write_config(self, plan: SetupPlan, name: str) -> None:
+        text = garage_toml(plan, self._options, self._is_joined(plan))
+        replace_whole(self._files, self._options.directory, name, text.encode())
 
     async def _join(self, config: Config, invitation: Invitation) -> None:
         """Join the inviter's cluster. Raises GarageLiteError.

@@ -57,17 +57,15 @@ class SettingsFile:
         is_new = is_unused(self._files, added) and not self._files.exists(f"{path}/{METADATA}")
         if not (is_ours or is_new):
             raise DataDirError(f"{path} holds the data of another node")
+        size = self._files.total_bytes
         entries: list[dict[str, Any]] = [
             {"path": each.path, "read_only": True}
             if each.read_only
-            else {"path": each.path, "capacity": str(each.capacity or self._size(each.path))}
+            else {"path": each.path, "capacity": str(each.capacity or size(each.path))}
             for each in config.data_dir
         ]
-        entries.append({"path": added, "capacity": str(self._size(path))})
+        entries.append({"path": added, "capacity": str(size(path))})
         return with_setting(text, "", "data_dir", entries)
-
-    def _size(self, path: str) -> int:
-        return self._files.total_bytes(path)
 
     def _marked_by(self, directory: str) -> str:
         marker = read_whole(self._files, f"{directory}/{MARKER_NAME}", 4 * KIB) or b""

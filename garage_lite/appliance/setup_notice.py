@@ -15,7 +15,6 @@ from typing import Final
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.interfaces import machine_hosts
-from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
 from garage_lite.web.console.state.context import Console
 
@@ -43,13 +42,13 @@ def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
 
 @contextlib.asynccontextmanager
 async def publishing_setup_notice(
-    console: Console, files: Files, paths: Sequence[str], ports: Sequence[int]
+    console: Console, paths: Sequence[str], ports: Sequence[int]
 ) -> AsyncIterator[None]:
     """Keep the notice files up to date while the context is active.
 
     A file that cannot be written is logged once.
     """
-    port = 80 if 80 in ports else ports[0]
+    files, port = console.files, 80 if 80 in ports else ports[0]
     warned: set[str] = set()
 
     def refresh(before: str) -> str:

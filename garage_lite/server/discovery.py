@@ -12,7 +12,8 @@ import asyncio
 import json
 import logging
 import ssl
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -24,7 +25,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.ports import OpenMode
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.discovery.catalogs import (
     Advertisement,
@@ -204,11 +205,8 @@ def _bearer(token_file: str | None) -> dict[str, str]:
     """Return the Authorization header for a token file. Raises OSError or ValueError."""
     if token_file is None:
         return {}
-    file = LocalFiles().open(token_file, OpenMode.READ)
-    try:
+    with closing(LocalFiles().open(token_file, OpenMode.READ)) as file:
         token = file.read_at(0, TOKEN_BYTES_MAX).decode("ascii").strip()
-    finally:
-        file.close()
     return {"Authorization": f"Bearer {token}"}
 
 
@@ -254,17 +252,18 @@ class Discovery:
         self._mesh = mesh
         self._registries = registries
         self._hostname = hostname
-        self._task: asyncio.Task[None] | None = None
 
-    def start(self) -> None:
-        if self._registries:
-            self._task = asyncio.create_task(self._run())
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Advertise this node and discover its peers while the context is active."""
+        try:
+            async with in_background(self._run()):
+                yield
+        finally:
+            await self._withdraw()
 
-    async def stop(self) -> None:
-        """Stop polling and deregister this node, waiting at most STOP_SECONDS per registry."""
-        if self._task is None:
-            return
-        await cancel_and_wait(self._task)
+    async def _withdraw(self) -> None:
+        """Deregister this node, waiting at most STOP_SECONDS per registry."""
         for registry in self._registries:
             try:
                 async with asyncio.timeout(STOP_SECONDS):
@@ -273,7 +272,7 @@ class Discovery:
                 log.warning("Can't withdraw from discovery: %s", error)
 
     async def _run(self) -> None:
-        while True:
+        while self._registries:
             for registry in self._registries:
                 # A node that may not register can still find the others and connect to them.
                 for step in (self._publish, self._read):

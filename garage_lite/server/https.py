@@ -26,7 +26,7 @@ from garage_lite.services.certificates.router import HostRouter, PublicHosts, ho
 from garage_lite.services.certificates.service import HttpsService
 from garage_lite.system import environment
 from garage_lite.systemd import INHERITED_PREFIX
-from garage_lite.web.admin.service import STOP_SECONDS, HttpPort, bounded_server, open_port
+from garage_lite.web.admin.service import STOP_SECONDS, AdminServer, HttpPort, open_port
 from garage_lite.web.console import app
 from garage_lite.web.console.listener import HTTPS_DIRECTORY, ConsoleListeners, not_found
 from garage_lite.web.http.limits import BoundedServer
@@ -202,7 +202,7 @@ class PublicPorts:
         router = HostRouter(
             self._hosts, *self._new_services(), s3.clock, s3.entropy, self._node.config.log_requests
         )
-        server, console = HttpServer(router), bounded_server(serve_console)
+        server, console = HttpServer(router), AdminServer(serve_console)
         server.after_handshake = server_for
         listener = await listen(server, address, CertificatesByName(certificate))
         self._router, self._console_server = router, console

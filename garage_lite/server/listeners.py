@@ -118,8 +118,7 @@ async def open_listeners(
         node.workers.check_presence()
         # Jobs start after the last worker was added, so that they don't change the workers' ids.
         await stop.enter_async_context(in_background(backups.run_schedule()))
-        slow_hash = admin.access.tokens.hasher
-        console_backend = AttachedNode(api, context, _s3_context(node, admin), slow_hash, history)
+        console_backend = AttachedNode(api, context, _s3_context(node, admin), history)
         stop.enter_context(console.running(console_backend))
         for name, address in _console_addresses(config):
             await stop.enter_async_context(
@@ -284,12 +283,8 @@ async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[S
 
 def _console_addresses(config: Config) -> list[tuple[str, str]]:
     """Return the console's listen addresses, each with the section whose certificate applies."""
-    found = []
-    if config.admin.api_bind_addr is not None:
-        found.append(("admin", str(config.admin.api_bind_addr)))
-    if config.console.bind_addr is not None:
-        found.append(("console", str(config.console.bind_addr)))
-    return found
+    addresses = {"admin": config.admin.api_bind_addr, "console": config.console.bind_addr}
+    return [(name, str(address)) for name, address in addresses.items() if address is not None]
 
 
 def _site_context(node: Node) -> SiteContext:
@@ -297,7 +292,6 @@ def _site_context(node: Node) -> SiteContext:
         catalog=node.catalog,
         objects=node.objects,
         clock=node.platform.clock,
-        entropy=node.platform.entropy,
         root_domain=node.config.s3_web.root_domain if node.config.s3_web else None,
         trusted_proxies=node.config.trusted_proxies,
         host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
@@ -338,7 +332,6 @@ def _k2v_context(node: Node) -> K2vContext:
         catalog=node.catalog,
         k2v=node.k2v,
         clock=node.platform.clock,
-        entropy=node.platform.entropy,
         region=node.config.s3_api.s3_region,
         strict_region=node.config.s3_api.strict_region,
         has_layout=lambda: node.layout.ready,

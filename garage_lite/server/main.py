@@ -40,7 +40,7 @@ from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
-from garage_lite.server.discovery import Discovery, PeerRegistry, configured_registries
+from garage_lite.server.discovery import Discovery, configured_registries
 from garage_lite.server.listeners import open_listeners
 from garage_lite.system import (
     SystemClock,
@@ -238,7 +238,7 @@ async def serving(
             _monitored_clock(node, clocks),
             _bounded_heap(),
             open_listeners(node, mesh, notifier, console_listeners),
-            _peer_discovery(mesh, registries),
+            Discovery(mesh, registries, socket.gethostname()).running(),
             notifier.watchdog(node.metadata.is_alive),
         ):
             gc.collect()
@@ -300,17 +300,6 @@ async def _bounded_heap() -> AsyncIterator[None]:
 
     async with in_background(refresh()):
         yield
-
-
-@contextlib.asynccontextmanager
-async def _peer_discovery(mesh: Mesh, registries: list[PeerRegistry]) -> AsyncIterator[None]:
-    """Advertise this node and discover its peers through Consul or Kubernetes."""
-    discovery = Discovery(mesh, registries, socket.gethostname())
-    discovery.start()
-    try:
-        yield
-    finally:
-        await discovery.stop()
 
 
 def mesh_settings(config: Config) -> MeshSettings:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import ssl
 import subprocess
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -279,26 +280,27 @@ async def test_nodes_find_each_other_by_consul() -> None:
             Discovery(node.running, [ConsulRegistry(ConsulConfig(fake.url, "garage"))], "h")
             for node in three
         ]
-        for discovery in discoveries:
-            discovery.start()
-            await until_async(lambda: len(fake.asked) >= 2)
-            await asyncio.sleep(0.05)
-        await full_mesh(three)
-        assert {s["Port"] for s in catalog.services.values()} == {
-            getattr(address_of(node), "port", None) for node in three
-        }
-        for discovery in discoveries:
-            await discovery.stop()
+        async with AsyncExitStack() as running:
+            for discovery in discoveries:
+                await running.enter_async_context(discovery.running())
+                await until_async(lambda: len(fake.asked) >= 2)
+                await asyncio.sleep(0.05)
+            await full_mesh(three)
+            assert {s["Port"] for s in catalog.services.values()} == {
+                getattr(address_of(node), "port", None) for node in three
+            }
         assert not catalog.services
 
 
 async def test_a_failing_directory_is_complained_of_once(caplog: pytest.LogCaptureFixture) -> None:
     async with nodes(1) as (a,):
-        failing = ConsulRegistry(ConsulConfig("127.0.0.1:1", "garage"))
-        discovery = Discovery(a.running, [failing, failing], "attic")
-        discovery.start()
-        await until_async(lambda: "Discovery fails" in caplog.text)
-        await discovery.stop()
+        with socket.socket() as refusing:
+            refusing.bind(("127.0.0.1", 0))
+            failing = ConsulRegistry(
+                ConsulConfig(f"127.0.0.1:{refusing.getsockname()[1]}", "garage")
+            )
+            async with Discovery(a.running, [failing, failing], "attic").running():
+                await until_async(lambda: "Discovery fails" in caplog.text)
         assert caplog.text.count("Discovery fails") == 1
 
 
@@ -314,9 +316,8 @@ async def test_a_node_that_may_not_register_still_finds_the_others() -> None:
         own = Advertisement(a.running.key.node, "a", a.running.published_addresses()[0])
         await ConsulRegistry(ConsulConfig(fake.url, "garage")).publish(own)
         discovery = Discovery(b.running, [ConsulRegistry(ConsulConfig(limited.url, "garage"))], "b")
-        discovery.start()
-        await full_mesh([a, b])
-        await discovery.stop()
+        async with discovery.running():
+            await full_mesh([a, b])
 
 
 async def test_a_failing_datacenter_is_skipped_and_logged_once(caplog) -> None:

@@ -1,8 +1,10 @@
 """Serves an S3, website or K2V service in the test's own process."""
 
+from garage_lite.system import SystemEntropy
 from garage_lite.web.http.server import open_listener
 
 
 async def listen(service, addresses, **options):
-    context = service._context
-    return await open_listener(service, addresses, context.clock, context.entropy, **options)
+    return await open_listener(
+        service, addresses, service._context.clock, SystemEntropy(), **options
+    )

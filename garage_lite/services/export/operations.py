@@ -25,13 +25,13 @@ from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
 from garage_lite.core.net.rpc.session import RpcReply
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 
 PAGE_BYTES: Final = 256 * KIB
 """A page ends with the row that reaches this size."""
 
 
-def export_operations(context: StoreContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
+def export_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
     """Return each operation by name as a function of its parameters."""
     return {
         "export/bucket": partial(_bucket, context),
@@ -40,14 +40,14 @@ def export_operations(context: StoreContext) -> dict[str, Callable[[Any], Awaita
     }
 
 
-async def _bucket(context: StoreContext, parameters: Any) -> bytes:
+async def _bucket(context: AdminContext, parameters: Any) -> bytes:
     match parameters:
         case [bytes() as bucket, *_]:
             return context.catalog.bucket_by_id(BucketId(bucket)).encode()
     raise InvalidArgument("expected a bucket id")
 
 
-async def _rows(context: StoreContext, parameters: Any) -> list[Any]:
+async def _rows(context: AdminContext, parameters: Any) -> list[Any]:
     match parameters:
         case [bytes() as bucket, bytes() as start, *_]:
             prefix = in_bucket(Table.OBJECT, context.catalog.bucket_by_id(BucketId(bucket)).id)
@@ -65,7 +65,7 @@ async def _rows(context: StoreContext, parameters: Any) -> list[Any]:
     return [rows, None]
 
 
-async def _read(objects: Objects, context: StoreContext, parameters: Any) -> RpcReply | None:
+async def _read(objects: Objects, context: AdminContext, parameters: Any) -> RpcReply | None:
     match parameters:
         case [bytes() as bucket, bytes() as key, str() | None as version_id, secret, *_] if (
             0 < len(key) <= KEY_BYTES_MAX

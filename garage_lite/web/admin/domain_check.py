@@ -10,15 +10,13 @@ from aiohttp import web
 
 from garage_lite.core.errors import BadRequest, NoSuchBucket
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import WrongMethod, bad_request
+from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.site.host import bucket_name, domain_of
 
 
 async def check_domain(context: AdminContext, request: web.BaseRequest) -> str:
     """Return the response text for a domain that is served. Raises AdminError for any other
     domain."""
-    if request.method not in ("GET", "HEAD"):
-        raise WrongMethod("/check", "GET")
     domains = request.query.getall("domain", [])
     if len(domains) != 1:
         raise bad_request("Missing argument `domain` for endpoint")

@@ -82,12 +82,9 @@ def _system(page: Exposition, context: AdminContext, sources: MetricSources) -> 
     factor = sources.replication_factor
     page.gauge("garage_replication_factor", "Garage replication factor setting", factor)
     spaces = {name: info[key] for name, key in _VOLUMES.items() if key in info}
-    for name, key, which in (
-        ("garage_local_disk_avail", "available", "available"),
-        ("garage_local_disk_total", "total", "total"),
-    ):
+    for name, key in (("avail", "available"), ("total", "total")):
         samples = [({"volume": volume}, space[key]) for volume, space in spaces.items()]
-        page.gauges(name, f"Garage {which} disk space on each node", samples)
+        page.gauges(f"garage_local_disk_{name}", f"Garage {key} disk space on each node", samples)
 
 
 def _cluster(page: Exposition, context: AdminContext) -> None:

@@ -380,7 +380,7 @@ UNIX_SOCKET_MODE: Final = 0o220
 """As in Garage. Write permission on the socket allows a process to connect."""
 
 
-class _WebServer(BoundedServer):
+class AdminServer(BoundedServer):
     """A server that closes a connection if it does not deliver a request in time."""
 
     def __init__(self, handler: Handler) -> None:
@@ -420,11 +420,6 @@ class _WebServer(BoundedServer):
         return response
 
 
-def bounded_server(handler: Handler) -> BoundedServer:
-    """Return a server with the limits of the admin port, for connections accepted elsewhere."""
-    return _WebServer(handler)
-
-
 class HttpPort:
     """A listening HTTP port, created by `open_port`."""
 
@@ -452,7 +447,7 @@ async def open_port(
 
     `[::]` also accepts IPv4. With a `certificate`, the port accepts only TLS. Raises StartupError.
     """
-    web_server = _WebServer(handler)
+    web_server = AdminServer(handler)
     listener = await listen(web_server, address, certificate)
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.k2v.service import K2v
 
@@ -17,7 +17,6 @@ class K2vContext:
     catalog: CatalogCache
     k2v: K2v
     clock: Clock
-    entropy: Entropy
     region: str
     strict_region: bool = False
     """Whether signatures for another region are rejected."""

@@ -19,7 +19,6 @@ class K2vOperation(NamedTuple):
     name: str
     permission: RequiredPermission
     handler: Handler
-    with_body: bool = False
 
 
 OPERATIONS: Final[dict[tuple[str, bool, str], K2vOperation]] = {
@@ -27,28 +26,24 @@ OPERATIONS: Final[dict[tuple[str, bool, str], K2vOperation]] = {
         "PollItem", RequiredPermission.READ, items.poll_item
     ),
     ("GET", True, ""): K2vOperation("ReadItem", RequiredPermission.READ, items.read_item),
-    ("PUT", True, ""): K2vOperation(
-        "InsertItem", RequiredPermission.WRITE, items.insert_item, True
-    ),
+    ("PUT", True, ""): K2vOperation("InsertItem", RequiredPermission.WRITE, items.insert_item),
     ("DELETE", True, ""): K2vOperation("DeleteItem", RequiredPermission.WRITE, items.delete_item),
     ("POST", True, "poll_range"): K2vOperation(
-        "PollRange", RequiredPermission.READ, batches.poll_range, True
+        "PollRange", RequiredPermission.READ, batches.poll_range
     ),
     ("SEARCH", True, "poll_range"): K2vOperation(
-        "PollRange", RequiredPermission.READ, batches.poll_range, True
+        "PollRange", RequiredPermission.READ, batches.poll_range
     ),
     ("GET", False, ""): K2vOperation("ReadIndex", RequiredPermission.READ, batches.read_index),
     ("POST", False, "search"): K2vOperation(
-        "ReadBatch", RequiredPermission.READ, batches.read_batch, True
+        "ReadBatch", RequiredPermission.READ, batches.read_batch
     ),
-    ("SEARCH", False, ""): K2vOperation(
-        "ReadBatch", RequiredPermission.READ, batches.read_batch, True
-    ),
+    ("SEARCH", False, ""): K2vOperation("ReadBatch", RequiredPermission.READ, batches.read_batch),
     ("POST", False, "delete"): K2vOperation(
-        "DeleteBatch", RequiredPermission.WRITE, batches.delete_batch, True
+        "DeleteBatch", RequiredPermission.WRITE, batches.delete_batch
     ),
     ("POST", False, ""): K2vOperation(
-        "InsertBatch", RequiredPermission.WRITE, batches.insert_batch, True
+        "InsertBatch", RequiredPermission.WRITE, batches.insert_batch
     ),
 }
 """Operations by method, whether the path has a partition key, and distinguishing query parameter.

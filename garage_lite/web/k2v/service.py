@@ -21,6 +21,7 @@ from garage_lite.web.k2v.operations import K2vOperation, find_operation
 from garage_lite.web.s3.auth.permissions import check_permission
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import body_of, verify_signature
+from garage_lite.web.s3.handlers.cors import buckets_named
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.request import S3Request
@@ -58,7 +59,7 @@ class K2vService:
     async def _call_handler(
         self, operation: K2vOperation, request: S3Request, exchange: HttpExchange
     ) -> HttpResponse:
-        if not operation.with_body:
+        if request.method in ("GET", "DELETE"):
             return await operation.handler(self._context, request)
         request.body = body = body_of(
             request.verified, request.headers, exchange.payload, exchange.send_continue
@@ -118,14 +119,7 @@ class K2vService:
         if not origin or not method:
             raise bad_request("A preflight request must specify an origin and a method.")
         names = requested(request.header("access-control-request-headers"))
-        catalog = self._context.catalog
-        if not catalog.is_fresh:
-            await catalog.ensure_fresh()
-        buckets = catalog.buckets_named(request.bucket_name or "")
-        if not buckets and request.bucket_name:
-            await catalog.fetch_latest()
-            buckets = catalog.buckets_named(request.bucket_name)
-        for bucket in buckets:
+        for bucket in await buckets_named(self._context.catalog, request.bucket_name or ""):
             headers = allowed(bucket.cors.value, origin, method, names)
             if headers is not None:
                 return HttpResponse(200, headers)

@@ -15,7 +15,7 @@ from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import dispatch_request
 from garage_lite.web.s3.handlers.cors import cors_response_headers
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_xml
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_headers, error_xml
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.operations import find_operation
 from garage_lite.web.s3.protocol.request import S3Request
@@ -83,10 +83,7 @@ class S3Service:
         s3_error.details = (*s3_error.details, *_resource_details(s3_error, exchange.request))
         settings = self._context.settings
         body = error_xml(s3_error, resource, exchange.request_id, settings.host_id)
-        headers = [("Content-Type", "application/xml"), *s3_error.headers]
-        if s3_error.status == 416:
-            size = dict(s3_error.details).get("ActualObjectSize", "*")
-            headers.append(("Content-Range", f"bytes */{size}"))
+        headers = [("Content-Type", "application/xml"), *error_headers(s3_error)]
         if any(name == "Region" for name, _ in s3_error.details):
             headers.append(("x-amz-bucket-region", settings.region))
         if exchange.method == "HEAD":

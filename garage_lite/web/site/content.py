@@ -106,13 +106,10 @@ async def select_variant(
     codings = [c for c in accepted(request.accept_encoding) if len(c.suffix) <= room]
     found = await objects.heads(bucket, [request.key + coding.suffix for coding in codings])
     for version, coding in zip(found, codings, strict=True):
-        if (
-            version
-            and request.may_read
-            and not request.may_read(request.key + coding.suffix, version)
-        ):
+        if version is None:
             continue
-        if version is not None and not version.meta.needs_customer_key:
+        is_readable = not request.may_read or request.may_read(request.key + coding.suffix, version)
+        if is_readable and not version.meta.needs_customer_key:
             return version, coding
     return page, None
 

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Final
 
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.errors import S3Error, error_headers
 
 _POLICY: Final = "default-src 'none'"
 
@@ -32,12 +32,3 @@ def error_page(error: S3Error, *, detailed: bool = True) -> HttpResponse:
     return HttpResponse(
         error.status, headers, text.encode("utf-8", "replace"), error_code=error.code
     )
-
-
-def error_headers(error: S3Error) -> list[tuple[str, str]]:
-    """Return the additional response headers for an error."""
-    headers = list(error.headers)
-    if error.status == 416:
-        size = dict(error.details).get("ActualObjectSize", "*")
-        headers.append(("Content-Range", f"bytes */{size}"))
-    return headers

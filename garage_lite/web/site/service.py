@@ -26,18 +26,18 @@ from garage_lite.core.model.website import (
     follow,
     steps,
 )
-from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.http.middleware import SERVER
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_headers
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.site.access import ReadCheck, read_check
 from garage_lite.web.site.content import PageRequest, has_readable_object, serve_page
-from garage_lite.web.site.error_page import error_headers, error_page
+from garage_lite.web.site.error_page import error_page
 from garage_lite.web.site.host import bucket_name, read_target
 
 log: Final = logging.getLogger(__name__)
@@ -60,7 +60,6 @@ class SiteContext:
     catalog: CatalogCache
     objects: Objects
     clock: Clock
-    entropy: Entropy
     root_domain: str | None = None
     host_in_metrics: bool = False
     """Whether request metrics are also labelled by website."""

@@ -89,7 +89,6 @@ class K2vWorld:
             node.catalog,
             node.k2v,
             world.clock,
-            world.entropy,
             REGION,
             strict_region=True,
             has_layout=lambda: node.layout.ready,

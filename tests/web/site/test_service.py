@@ -13,7 +13,6 @@ import pytest_asyncio
 
 from garage_lite.core.errors import QuorumNotReached, StorageFailed
 from garage_lite.core.model.website import RedirectTo, RoutingRule
-from garage_lite.web.http.server import open_listener
 from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteService
 from tests.web.listener import listen
 from tests.web.s3.handlers.sse_c import KEY
@@ -335,7 +334,7 @@ async def test_a_target_with_the_same_host(w: SiteWorld) -> None:
 
 async def test_a_node_without_a_layout(w: SiteWorld) -> None:
     service = SiteService(replace(w.sites, has_layout=lambda: False))
-    listener = await open_listener(service, ["127.0.0.1:0"], clock=w.clock, entropy=w.sites.entropy)
+    listener = await listen(service, ["127.0.0.1:0"])
     w.site_port = listener.ports[0]
     assert (await w.visit("/")).status == 503
     await listener.stop(1)

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, Self
 
 from garage_lite.core.model.website import WebsiteDocument
-from garage_lite.system import SystemEntropy
 from garage_lite.web.site.service import SiteContext, SiteService
 from tests.web.listener import listen
 from tests.web.world import Answer, S3World, Wire, request_bytes, stop_listener
@@ -32,7 +31,6 @@ class SiteWorld(S3World):
             self.names,
             self.objects,
             self.clock,
-            SystemEntropy(),
             root_domain=self._site_root,
             has_layout=lambda: True,
         )

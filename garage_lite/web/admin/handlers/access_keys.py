@@ -16,7 +16,7 @@ from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.store.catalog.names import weak_key_warning
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
@@ -24,6 +24,7 @@ from garage_lite.web.admin.protocol.operation import Body, changes, only_field, 
 LIST_MAX: Final = 10_000
 """Default limit of a list request."""
 INFO_LIST_MAX: Final = 1000
+_RIGHTS: Final = {"read": Permission.READ, "write": Permission.WRITE, "owner": Permission.OWNER}
 
 
 class _Changes(NamedTuple):
@@ -37,7 +38,7 @@ class _Changes(NamedTuple):
 
 
 @reads("ListKeys", "offset", "limit")
-async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
+async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     now_ms = context.clock.now_ms()
     return [
         {
@@ -52,11 +53,11 @@ async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @reads("ListKeysInfo", "offset", "limit")
-async def list_keys_info(context: StoreContext, fields: AdminFields) -> Any:
+async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
     return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
 
 
-def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
+def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
     offset = fields.optional_text("offset") or ""
     limit = fields.query_number("limit")
     fields.end()
@@ -65,7 +66,7 @@ def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> lis
 
 
 @reads("GetKeyInfo", "id", "search", "showSecretKey")
-async def get_key(context: StoreContext, fields: AdminFields) -> Any:
+async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, search = fields.optional_text("id"), fields.optional_text("search")
     show_secret = fields.query_flag("showSecretKey")
     fields.end()
@@ -76,7 +77,7 @@ async def get_key(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("CreateKey", password=False)
-async def create_key(context: StoreContext, fields: AdminFields) -> Any:
+async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     fields.end()
     name = "Unnamed key" if changes.name is None else changes.name
@@ -87,7 +88,7 @@ async def create_key(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("ImportKey", password=False)
-async def import_key(context: StoreContext, fields: AdminFields) -> Any:
+async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
     name = fields.optional_text("name")
     fields.end()
@@ -101,7 +102,7 @@ async def import_key(context: StoreContext, fields: AdminFields) -> Any:
 @changes(
     "UpdateKey", "id", password=False, audit_id="accessKeyId", audit_variant=only_field("name")
 )
-async def update_key(context: StoreContext, fields: AdminFields) -> Any:
+async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     changes = fields.inner("body", _changes) or _Changes(None, False, None, None)
     fields.end()
@@ -115,13 +116,13 @@ async def update_key(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("DeleteKey", "id", body=Body.NONE, password=False, audit_id="accessKeyId")
-async def delete_key(context: StoreContext, fields: AdminFields) -> Any:
+async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     fields.end()
     await context.keys.delete(key.id)
 
 
-def existing_key(context: StoreContext, key_id: str) -> AccessKey:
+def existing_key(context: AdminContext, key_id: str) -> AccessKey:
     """Return the access key with this id. Raises AdminError (NoSuchAccessKey)."""
     key = context.catalog.key(key_id)
     if key is None:
@@ -129,7 +130,7 @@ def existing_key(context: StoreContext, key_id: str) -> AccessKey:
     return key
 
 
-def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
+def key_json(context: AdminContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "accessKeyId": key.id,
         "created": format_date(key.created_ms),
@@ -155,7 +156,7 @@ def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False
     }
 
 
-def _presets_json(context: StoreContext, key: AccessKey) -> list[dict[str, Any]]:
+def _presets_json(context: AdminContext, key: AccessKey) -> list[dict[str, Any]]:
     return [
         {
             **_bucket_names(bucket),
@@ -186,26 +187,18 @@ def _bucket_json(bucket: Bucket, key: AccessKey) -> dict[str, Any]:
 
 
 def permissions_json(permissions: Permission) -> dict[str, bool]:
-    return {
-        "read": Permission.READ in permissions,
-        "write": Permission.WRITE in permissions,
-        "owner": Permission.OWNER in permissions,
-    }
+    return {name: right in permissions for name, right in _RIGHTS.items()}
 
 
 def read_permissions(fields: AdminFields) -> Permission:
     found = Permission.NONE
-    for name, right in (
-        ("read", Permission.READ),
-        ("write", Permission.WRITE),
-        ("owner", Permission.OWNER),
-    ):
+    for name, right in _RIGHTS.items():
         if fields.flag(name):
             found |= right
     return found
 
 
-def _find(context: StoreContext, search: str) -> AccessKey:
+def _find(context: AdminContext, search: str) -> AccessKey:
     try:
         return context.keys.find(search)
     except NoSuchAccessKey as error:

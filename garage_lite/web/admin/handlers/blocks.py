@@ -18,7 +18,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 _RETRIES_MAX: Final = 10_000
@@ -218,13 +218,7 @@ async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
 async def _block(context: AdminContext, text: str) -> BlockHash:
     """Parse the full hash of a block that is stored on this node or has references on its
     replicas."""
-    try:
-        name = bytes.fromhex(text)
-    except ValueError:
-        name = b""
-    if len(name) != BLOCK_HASH_BYTES:
-        raise bad_request(f"Invalid block hash: {text[:100]}")
-    block = BlockHash(name)
+    block = BlockHash(parse_id(text, BLOCK_HASH_BYTES, f"Invalid block hash: {text[:100]}"))
     if not context.blocks.files.has(block) and not await _references(context, block):
         raise AdminError("NoSuchBlock", f"Block not found: {text}")
     return block

@@ -53,8 +53,7 @@ async def set_public(context: AdminContext, fields: AdminFields) -> Any:
         await config_of(context).make_public(bucket)
     else:
         await config_of(context).make_private(bucket)
-        settings = context.settings
-        links = ShareLinks(settings, context.catalog, context.facts.node)
+        links = ShareLinks(context.settings, context.catalog, context.facts.node)
         await links.revoke_all(bucket.id, context.clock.now_ms())
     return await bucket_json(context, bucket.id)
 

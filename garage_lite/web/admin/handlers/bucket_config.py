@@ -39,6 +39,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.s3.documents import cors, lifecycle
+from garage_lite.web.s3.documents.website import REDIRECT_FIELDS
 from garage_lite.web.s3.protocol.config_xml import tree_element
 from garage_lite.web.s3.protocol.errors import S3Error
 
@@ -157,17 +158,9 @@ def _read_condition(fields: AdminFields) -> tuple[str | None, int | None]:
 def _read_redirect(fields: AdminFields) -> RedirectTo:
     code = fields.optional_number("HttpRedirectCode")
     found = RedirectTo(code=DEFAULT_CODE if code is None else code)
-    host, protocol = fields.optional_text("HostName"), fields.optional_text("Protocol")
-    prefix = fields.optional_text("ReplaceKeyPrefixWith")
-    whole = fields.optional_text("ReplaceKeyWith")
-    if host is not None:
-        found["host"] = host
-    if protocol is not None:
-        found["protocol"] = protocol
-    if prefix is not None:
-        found["replace_prefix"] = prefix
-    if whole is not None:
-        found["replace_key"] = whole
+    for member, name in REDIRECT_FIELDS.items():
+        if (value := fields.optional_text(member)) is not None:
+            found[name] = value  # type: ignore[literal-required]
     return found
 
 

@@ -31,6 +31,5 @@ async def get_new_bucket_encryption(context: AdminContext, fields: AdminFields) 
 async def set_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
     if enabled := read_enabled(fields):
         context.features.require_storable(Feature.ENCRYPTION)
-    settings = context.settings
-    await settings.set(NEW_BUCKETS_SETTING, enabled or None)
+    await context.settings.set(NEW_BUCKETS_SETTING, enabled or None)
     return {"enabled": enabled}

@@ -31,9 +31,9 @@ from garage_lite.web.admin.handlers.bucket_config import (
     read_settings,
     settings_json,
 )
-from garage_lite.web.admin.protocol.context import AdminContext, StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 MATCHES_SHOWN: Final = 10
@@ -41,7 +41,7 @@ MATCHES_SHOWN: Final = 10
 
 
 @reads("ListBuckets", "offset", "limit")
-async def list_buckets(context: StoreContext, fields: AdminFields) -> Any:
+async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     return [
         {
             "id": bucket.id.hex(),
@@ -56,7 +56,7 @@ async def list_buckets(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @reads("ListBucketsInfo", "offset", "limit")
-async def list_buckets_info(context: StoreContext, fields: AdminFields) -> Any:
+async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
     shown = []
     for bucket in _page(context, fields, INFO_LIST_MAX):
         shown.append(await bucket_json(context, bucket.id))
@@ -64,7 +64,7 @@ async def list_buckets_info(context: StoreContext, fields: AdminFields) -> Any:
     return shown
 
 
-def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
+def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
     offset = fields.optional_text("offset")
     limit = fields.query_number("limit")
     fields.end()
@@ -74,7 +74,7 @@ def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> lis
 
 
 @reads("GetBucketInfo", "id", "globalAlias", "search")
-async def get_bucket(context: StoreContext, fields: AdminFields) -> Any:
+async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
     match wanted:
@@ -92,7 +92,7 @@ async def get_bucket(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("CreateBucket", password=False)
-async def create_bucket(context: StoreContext, fields: AdminFields) -> Any:
+async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
     fields.end()
@@ -114,7 +114,7 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     audit_id="bucketId",
     audit_variant=only_field(*UPDATED_MEMBERS.values()),
 )
-async def update_bucket(context: StoreContext, fields: AdminFields) -> Any:
+async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     settings = fields.inner("body", partial(read_settings, bucket)) or {}
     fields.end()
@@ -124,14 +124,14 @@ async def update_bucket(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("DeleteBucket", "id", body=Body.NONE, password=False, audit_id="bucketId")
-async def delete_bucket(context: StoreContext, fields: AdminFields) -> Any:
+async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     fields.end()
     await context.buckets.delete(bucket.id)
 
 
 @changes("CleanupIncompleteUploads", password=False)
-async def cleanup_incomplete_uploads(context: StoreContext, fields: AdminFields) -> Any:
+async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     older_than_ms = fields.number("olderThanSecs") * 1000
     fields.end()
@@ -142,21 +142,21 @@ async def cleanup_incomplete_uploads(context: StoreContext, fields: AdminFields)
 
 
 @changes("AllowBucketKey", password=False)
-async def allow_key(context: StoreContext, fields: AdminFields) -> Any:
+async def allow_key(context: AdminContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
 @changes("DenyBucketKey", password=False)
-async def deny_key(context: StoreContext, fields: AdminFields) -> Any:
+async def deny_key(context: AdminContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.deny(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
 def _permission_change(
-    context: StoreContext, fields: AdminFields
+    context: AdminContext, fields: AdminFields
 ) -> tuple[BucketId, str, Permission]:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key_id = fields.text("accessKeyId")
@@ -168,7 +168,7 @@ def _permission_change(
 
 
 @changes("AddBucketAlias", password=False)
-async def add_alias(context: StoreContext, fields: AdminFields) -> Any:
+async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.add_alias(bucket, name)
@@ -178,7 +178,7 @@ async def add_alias(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("RemoveBucketAlias", password=False)
-async def remove_alias(context: StoreContext, fields: AdminFields) -> Any:
+async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.remove_alias(bucket, name)
@@ -187,7 +187,7 @@ async def remove_alias(context: StoreContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-def _alias(context: StoreContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
+def _alias(context: AdminContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
     """Parse an alias request into the bucket id, the alias and, for a local alias, the access key
     id."""
     bucket = existing_bucket(context, fields.text("bucketId"))
@@ -211,14 +211,13 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     return found if any(found.values()) or (policy and policy.is_public) else None
 
 
-def _routes_json(context: StoreContext, bucket: Bucket) -> dict[str, Any]:
+def _routes_json(context: AdminContext, bucket: Bucket) -> dict[str, Any]:
     """Return the open routes, those that the public access block suspends, and the share links."""
     links = bucket_links(context.catalog, bucket.id, context.clock.now_ms())
     routes = public_routes(bucket, has_links=bool(links))
     if (
         links
         and PublicRoute.SHARE_LINKS not in routes
-        and isinstance(context, AdminContext)
         and not context.features.supports(Feature.BLOCKED_SHARE_LINKS)
     ):
         routes.append(PublicRoute.SHARE_LINKS)  # An older node ignores the block for links.
@@ -231,13 +230,7 @@ def _routes_json(context: StoreContext, bucket: Bucket) -> dict[str, Any]:
     return {name: value for name, value in shown.items() if value}
 
 
-def _website_urls(context: StoreContext, bucket: Bucket) -> list[str]:
-    if not isinstance(context, AdminContext):
-        return []
-    return [url for alias in _aliases(bucket) if (url := public_site_url(context, alias))]
-
-
-async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]:
+async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]:
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
     website = bucket.website.value
@@ -248,7 +241,8 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
         "websiteAccess": website is not None,
         **settings_json(bucket),
     }
-    if website is not None and (urls := _website_urls(context, bucket)):
+    aliases = _aliases(bucket) if website is not None else []
+    if urls := [url for alias in aliases if (url := public_site_url(context, alias))]:
         shown["websiteUrls"] = urls
     if bucket.versioning.value:
         shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
@@ -268,7 +262,7 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
     }
 
 
-def _keys_json(context: StoreContext, bucket: Bucket) -> list[dict[str, Any]]:
+def _keys_json(context: AdminContext, bucket: Bucket) -> list[dict[str, Any]]:
     """Return the access keys that have a permission on the bucket or a local alias for it."""
     names: dict[str, list[str]] = {key_id: [] for key_id, rights in bucket.keys.items() if rights}
     for key_id, name in local_aliases_of(bucket):
@@ -294,20 +288,14 @@ def _aliases(bucket: Bucket) -> list[str]:
 
 def bucket_id(text: str) -> BucketId:
     """Parse a full bucket id. Raises AdminError."""
-    try:
-        found = bytes.fromhex(text)
-    except ValueError:
-        found = b""
-    if len(found) != BUCKET_ID_BYTES:
-        raise bad_request("Invalid bucket id")
-    return BucketId(found)
+    return BucketId(parse_id(text, BUCKET_ID_BYTES, "Invalid bucket id"))
 
 
-def config_of(context: StoreContext) -> BucketConfig:
+def config_of(context: AdminContext) -> BucketConfig:
     return BucketConfig(context.buckets, context.catalog)
 
 
-def existing_bucket(context: StoreContext, text: str) -> Bucket:
+def existing_bucket(context: AdminContext, text: str) -> Bucket:
     """Return the bucket with this id. Raises AdminError."""
     found = bucket_id(text)
     try:
@@ -316,14 +304,14 @@ def existing_bucket(context: StoreContext, text: str) -> Bucket:
         raise _no_such_bucket(text) from error
 
 
-def _by_alias(context: StoreContext, alias: str) -> Bucket:
+def _by_alias(context: AdminContext, alias: str) -> Bucket:
     try:
         return context.catalog.resolve(alias)
     except NoSuchBucket as error:
         raise _no_such_bucket(alias) from error
 
 
-def _by_search(context: StoreContext, search: str) -> Bucket:
+def _by_search(context: AdminContext, search: str) -> Bucket:
     """Find a bucket by global alias, or by a unique id prefix."""
     try:
         return context.catalog.resolve(search)

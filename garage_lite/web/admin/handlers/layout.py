@@ -23,7 +23,7 @@ from garage_lite.web.admin.handlers.durability import (
 )
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 log = logging.getLogger(__name__)
@@ -138,8 +138,10 @@ def _details(context: AdminContext, history: LayoutHistory) -> dict[str, Any]:
     }
 
 
-def _warning_lines(history: LayoutHistory) -> list[str]:
-    return [f"WARNING: {zone_warning_text(each)}" for each in zone_warnings(history.current)]
+def _computation_json(history: LayoutHistory, found: Statistics) -> dict[str, Any]:
+    warnings = [f"WARNING: {zone_warning_text(each)}" for each in zone_warnings(history.current)]
+    message = [*message_lines(found, history.current.copies), *warnings]
+    return {"message": message, "statistics": statistics_json(found)}
 
 
 @reads("GetClusterLayoutHistory", refresh=False)
@@ -198,11 +200,8 @@ async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
         history, found = await context.layout.preview()
     except NotAllowedHere as error:
         return {"error": error.message}
-    return {
-        "message": [*message_lines(found, history.current.copies), *_warning_lines(history)],
-        "statistics": statistics_json(found),
-        "newLayout": layout_json(history) | (_details(context, history) if details else {}),
-    }
+    new = layout_json(history) | (_details(context, history) if details else {})
+    return _computation_json(history, found) | {"newLayout": new}
 
 
 @changes("ApplyClusterLayout", password=True, refresh=False)
@@ -211,11 +210,7 @@ async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     found = await context.layout.apply(version)
     history = context.layout.history
-    return {
-        "message": [*message_lines(found, history.current.copies), *_warning_lines(history)],
-        "statistics": statistics_json(found),
-        "layout": layout_json(context.layout.history),
-    }
+    return _computation_json(history, found) | {"layout": layout_json(history)}
 
 
 @changes("ClusterLayoutSkipDeadNodes", password=True, refresh=False)
@@ -348,10 +343,4 @@ def _role_change(change: Any) -> tuple[NodeId, NodeRole | None]:
 
 def node_id(text: str, refusal: str) -> NodeId:
     """Parse a full node id. A prefix is not accepted, because it could match any key."""
-    try:
-        node = bytes.fromhex(text)
-    except ValueError:
-        node = b""
-    if len(node) != NODE_ID_BYTES:
-        raise bad_request(refusal)
-    return NodeId(node)
+    return NodeId(parse_id(text, NODE_ID_BYTES, refusal))

@@ -90,13 +90,14 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
             ["Database engine:", DB_ENGINE],
         ]
     )
+    sync_times = f"{status.sync_p50_us / 1000:.1f} ms, {status.sync_p99_us / 1000:.1f} ms"
     lines += ["", "Metadata store:"]
     lines += align_columns(
         [
             ["  rows (estimate):", str(status.rows)],
             ["  segments:", f"{status.sstables} ({format_size(status.sstable_bytes)})"],
             ["  log:", format_size(status.log_bytes)],
-            ["  sync, median and 99th percentile:", _times(status.sync_p50_us, status.sync_p99_us)],
+            ["  sync, median and 99th percentile:", sync_times],
             ["  records a sync:", f"{status.records_per_batch:.1f}"],
             *([["  FAILED:", status.failed]] if status.failed else []),
             *([["  trouble:", status.compaction_error]] if status.compaction_error else []),
@@ -139,10 +140,6 @@ def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
         }
         for name, items, queued in (*counted, ("tombstone", tombstones, tombstones))
     ]
-
-
-def _times(median_us: int, high_us: int) -> str:
-    return f"{median_us / 1000:.1f} ms, {high_us / 1000:.1f} ms"
 
 
 @changes(

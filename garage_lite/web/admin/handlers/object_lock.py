@@ -11,14 +11,14 @@ from garage_lite.core.model.object_lock.configuration import (
 )
 from garage_lite.core.store.bucket_settings import MAX_RETENTION
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import changes
 
 
 @changes("SetBucketObjectLock", password=False)
-async def set_object_lock(context: StoreContext, fields: AdminFields) -> Any:
+async def set_object_lock(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     default = fields.inner("defaultRetention", _read_retention)
     remove = fields.flag("removeDefaultRetention")
@@ -32,7 +32,7 @@ async def set_object_lock(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("SetBucketMaxRetention", password=False)
-async def set_max_retention(context: StoreContext, fields: AdminFields) -> Any:
+async def set_max_retention(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     days, remove = fields.optional_number("days"), fields.flag("remove")
     fields.end()

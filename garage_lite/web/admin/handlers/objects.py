@@ -14,7 +14,7 @@ from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.admin.protocol.operation import reads
@@ -28,7 +28,7 @@ VERSIONS_MAX: Final = 1000
 
 
 @reads("InspectObject", "bucketId", "key")
-async def inspect_object(context: StoreContext, fields: AdminFields) -> Any:
+async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = fields.text("key")
     fields.end()
@@ -53,7 +53,7 @@ async def inspect_object(context: StoreContext, fields: AdminFields) -> Any:
     return {"bucketId": bucket.id.hex(), "key": key, "versions": shown}
 
 
-async def _first_rows(context: StoreContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
+async def _first_rows(context: AdminContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
     """Return the first VERSIONS_MAX rows with this prefix. For an object, these are its newest
     versions."""
     found: list[tuple[bytes, bytes]] = []
@@ -108,41 +108,33 @@ def _with_lists(
 
 
 async def _blocks_json(
-    context: StoreContext, bucket: BucketId, version: ObjectVersion, limit: int
+    context: AdminContext, bucket: BucketId, version: ObjectVersion, limit: int
 ) -> list[dict[str, Any]]:
     overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
     found: list[dict[str, Any]] = []
+
+    async def add_blocks(data: DataId, part: int) -> None:
+        async for start, blocks in pages_of(context.storage, bucket, data, overhead):
+            offset = start
+            for block in blocks:
+                if len(found) >= limit:
+                    return
+                size = block.size - overhead
+                found.append(
+                    {
+                        "partNumber": part,
+                        "offset": offset,
+                        "hash": block.hash.hex(),
+                        "size": size,
+                    }
+                )
+                offset += size
+
     if version.kind is VersionKind.BLOCKS:
-        await _add_blocks(context, bucket, DataId(version.id), ONLY_PART, overhead, found, limit)
+        await add_blocks(DataId(version.id), ONLY_PART)
     elif version.kind is VersionKind.MULTIPART:
         async for part, _ in parts_of(context.storage, bucket, version):
-            await _add_blocks(context, bucket, part.data, part.number, overhead, found, limit)
+            await add_blocks(part.data, part.number)
             if len(found) >= limit:
                 break
     return found
-
-
-async def _add_blocks(
-    context: StoreContext,
-    bucket: BucketId,
-    data: DataId,
-    part: int,
-    overhead: int,
-    found: list[dict[str, Any]],
-    limit: int,
-) -> None:
-    async for start, blocks in pages_of(context.storage, bucket, data, overhead):
-        offset = start
-        for block in blocks:
-            if len(found) >= limit:
-                return
-            size = block.size - overhead
-            found.append(
-                {
-                    "partNumber": part,
-                    "offset": offset,
-                    "hash": block.hash.hex(),
-                    "size": size,
-                }
-            )
-            offset += size

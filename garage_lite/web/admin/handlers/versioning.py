@@ -15,7 +15,7 @@ from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition,
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.handlers.bucket_access import read_enabled
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
-from garage_lite.web.admin.protocol.context import StoreContext
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -29,7 +29,7 @@ _POSITION: Final = (
 
 
 @changes("SetBucketVersioning", password=False)
-async def set_versioning(context: StoreContext, fields: AdminFields) -> Any:
+async def set_versioning(context: AdminContext, fields: AdminFields) -> Any:
     """Enable or suspend versioning. A bucket that never had it stays unversioned."""
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled or bucket.versioning.value != Versioning.OFF:
@@ -39,7 +39,7 @@ async def set_versioning(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @reads("GetBucketVersionUsage", "bucketId", "after")
-async def get_usage(context: StoreContext, fields: AdminFields) -> Any:
+async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     start, _ = parse_cursor(fields.optional_text("after"))
     fields.end()
@@ -54,7 +54,7 @@ async def get_usage(context: StoreContext, fields: AdminFields) -> Any:
 
 
 @changes("EmptyBucket", password=False, audit_batches=True)
-async def empty_bucket(context: StoreContext, fields: AdminFields) -> Any:
+async def empty_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     marker, phase = parse_cursor(fields.optional_text("after"), "|".join(Phase))
     fields.end()

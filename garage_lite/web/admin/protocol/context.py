@@ -129,8 +129,8 @@ class MirrorStates(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class StoreContext:
-    """The store's services. The operations on access keys, buckets and objects need no more."""
+class AdminContext:
+    """The store's services, the node and its cluster."""
 
     clock: Clock
     catalog: CatalogCache
@@ -138,16 +138,6 @@ class StoreContext:
     keys: AccessKeys
     uploads: Uploads
     storage: Storage
-
-    @property
-    def settings(self) -> SharedSettings:
-        return SharedSettings(self.storage.tables, self.catalog)
-
-
-@dataclass(frozen=True, slots=True)
-class AdminContext(StoreContext):
-    """The store's services plus the node and its cluster, for all other operations."""
-
     facts: NodeFacts
     layout: ClusterLayout
     features: FeatureGate
@@ -179,6 +169,10 @@ class AdminContext(StoreContext):
     """None if the node does not run as a process, as are `backups` and `mirrors`."""
     backups: Backups | None = None
     mirrors: Lazy[MirrorStates] | None = None
+
+    @property
+    def settings(self) -> SharedSettings:
+        return SharedSettings(self.storage.tables, self.catalog)
 
     @property
     def domain(self) -> Domain | None:

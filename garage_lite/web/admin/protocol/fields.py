@@ -9,6 +9,7 @@ for.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, TypeVar
 
@@ -138,6 +139,14 @@ class AdminFields:
 
     def _type_error(self, name: str, wanted: str) -> AdminError:
         return Malformed(f"the field `{name}` must be {wanted}")
+
+
+def parse_id(text: str, size: int, refusal: str) -> bytes:
+    """Parse an id of `size` bytes in hex. Raises AdminError with the message `refusal`."""
+    with suppress(ValueError):
+        if len(found := bytes.fromhex(text)) == size:
+            return found
+    raise bad_request(refusal)
 
 
 def _has_surrogate(text: str) -> bool:

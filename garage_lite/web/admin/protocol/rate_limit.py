@@ -7,7 +7,7 @@ is passed as an argument.
 from __future__ import annotations
 
 from collections import OrderedDict
-from ipaddress import IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
 TRIES_MAX: Final = 20
@@ -42,12 +42,15 @@ class TokenRateLimiter:
 def source_of(address: str | None) -> str:
     """Return the rate limit key: an IPv4 address, the network of an IPv6 address, or "" for a Unix
     socket."""
+    found = client_address(address)
+    if isinstance(found, IPv6Address):
+        return f"{int(found) >> (128 - _IPV6_SITE_BITS):x}::"
+    return "" if found is None else str(found)
+
+
+def client_address(address: str | None) -> IPv4Address | IPv6Address | None:
     try:
         found = ip_address((address or "").partition("%")[0])
     except ValueError:
-        return ""
-    if isinstance(found, IPv6Address):
-        if found.ipv4_mapped is not None:
-            return str(found.ipv4_mapped)
-        return f"{int(found) >> (128 - _IPV6_SITE_BITS):x}::"
-    return str(found)
+        return None
+    return (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found

@@ -8,8 +8,10 @@ minutes. This module does no I/O.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from ipaddress import IPv4Address, IPv6Address, ip_network
 from typing import Final
+
+from garage_lite.web.admin.protocol.rate_limit import client_address
 
 _LOCAL: Final = tuple(
     ip_network(text)
@@ -34,7 +36,7 @@ def is_local_client(address: str | None, headers: Iterable[str]) -> bool:
     `headers` are the names of the request's headers. A header added by a proxy shows that the real
     client is elsewhere.
     """
-    found = _parsed(address)
+    found = client_address(address)
     return found is not None and not _is_proxied(headers) and _is_private(found)
 
 
@@ -47,7 +49,7 @@ def is_home_client(
     that they forward. A public IPv6 address is local if it is in the /64 of `own_address`.
     A Tailscale address is local if it connects to this machine's Tailscale address.
     """
-    found, own = _parsed(address), _parsed(own_address)
+    found, own = client_address(address), client_address(own_address)
     if found is None or _is_proxied(headers) or str(found) == router:
         return False
     is_same_vpn = own is not None and found in _SHARED and own in _SHARED
@@ -56,10 +58,10 @@ def is_home_client(
 
 def is_internet_client(address: str | None, own_address: str) -> bool:
     """Return whether a connection comes straight from a public address outside the node's /64."""
-    found = _parsed(address)
+    found = client_address(address)
     if found is None or found in _SHARED:
         return False
-    return not (_is_private(found) or _share_prefix(found, _parsed(own_address)))
+    return not (_is_private(found) or _share_prefix(found, client_address(own_address)))
 
 
 def _share_prefix(one: IPv4Address | IPv6Address, other: IPv4Address | IPv6Address | None) -> bool:
@@ -71,14 +73,6 @@ def _is_proxied(headers: Iterable[str]) -> bool:
     return any(
         name.lower() == "forwarded" or name.lower().startswith("x-forwarded-") for name in headers
     )
-
-
-def _parsed(address: str | None) -> IPv4Address | IPv6Address | None:
-    try:
-        found = ip_address((address or "").partition("%")[0])
-    except ValueError:
-        return None
-    return (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found
 
 
 def _is_private(address: IPv4Address | IPv6Address) -> bool:

@@ -123,11 +123,15 @@ class OriginCheck:
             return True
         if local := _LOCAL_NAME.fullmatch(name):
             return not self._labels.isdisjoint((local[1], _CONFLICT_NUMBER.sub("", local[1])))
-        try:
-            ip_address(name)
-        except ValueError:
-            return False
-        return True
+        return is_ip(name)
+
+
+def is_ip(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _origin(url: str) -> str | None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import asdict
-from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -17,6 +16,7 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.wire.address import TcpAddress, parse_tcp_address
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.auth.origin_check import is_ip
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.machine import Addresses
 from garage_lite.web.console.state.page import not_saved_text
@@ -30,7 +30,7 @@ def peer_address(typed: str) -> str:
     text = typed.strip().lower().rpartition("://")[2].rstrip("/")
     if not text:
         return ""
-    if _is_ip(text.strip("[]")) or ":" not in text:
+    if is_ip(text.strip("[]")) or ":" not in text:
         address = TcpAddress(text.strip("[]"), RPC_PORT)
     else:
         address = parse_tcp_address(text)
@@ -52,15 +52,7 @@ def console_url(typed: str) -> str:
 
 
 def _is_host(text: str) -> bool:
-    return _is_ip(text) or _HOST_NAME.fullmatch(text.removesuffix(".")) is not None
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True
+    return is_ip(text) or _HOST_NAME.fullmatch(text.removesuffix(".")) is not None
 
 
 async def show_addresses(ctx: RequestContext) -> web.StreamResponse:

@@ -21,7 +21,6 @@ from aiohttp import web
 from garage_lite.core.disk.fs.mounts import disk_holding, shares_disk
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import INTERVAL_SECONDS_MAX, INTERVAL_SECONDS_MIN
-from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused, Volume, attached_volume
 from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
@@ -35,12 +34,6 @@ def _backups(ctx: RequestContext) -> Backups:
     if backups is None:
         raise AdminError("NotImplemented", "Backups are not available on this node.")
     return backups
-
-
-def _privileged(ctx: RequestContext) -> PrivilegedClient:
-    if ctx.console.privileged is None:
-        raise Refused("absent")
-    return ctx.console.privileged
 
 
 @contextlib.contextmanager
@@ -130,15 +123,16 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
 
 async def _prepare(ctx: RequestContext, fields: dict[str, Any]) -> str:
     """Mount the chosen disk if there is one, and return the folder. Raises Refused, AdminError."""
+    privileged = ctx.console.require_privileged
     if "volume" in fields:
-        for volume in await _privileged(ctx).volumes():
+        for volume in await privileged().volumes():
             if volume.id == fields["volume"] and await _holds_data(ctx, volume):
                 raise AdminError("InvalidRequest", ctx.t("backup.holds_data"))
-        done = await _privileged(ctx).call("attach_volume", volume=fields["volume"])
+        done = await privileged().call("attach_volume", volume=fields["volume"])
     elif "disk" in fields:
         typed = str(fields.get("confirmation", "")).strip().lower()
         name = typed if str(fields["disk"]).partition("-")[0] == typed else ""
-        done = await _privileged(ctx).call("format_volume", disk=fields["disk"], confirmation=name)
+        done = await privileged().call("format_volume", disk=fields["disk"], confirmation=name)
     else:
         folder = str(fields.get("folder", "")).strip()
         if not folder.startswith("/") or not folder.isprintable():
@@ -154,7 +148,9 @@ async def _prepare(ctx: RequestContext, fields: dict[str, Any]) -> str:
 async def _detach_others(ctx: RequestContext) -> None:
     """Unmount the backup disks that the schedule does not use. Raises Refused."""
     try:
-        await _privileged(ctx).call("detach_volumes", keep=attached_volume(_folder(ctx)))
+        await ctx.console.require_privileged().call(
+            "detach_volumes", keep=attached_volume(_folder(ctx))
+        )
     except Refused as refused:
         if refused.code != "absent":
             raise

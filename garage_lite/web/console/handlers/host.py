@@ -111,11 +111,8 @@ async def report(ctx: RequestContext) -> web.StreamResponse:
 async def _run_command(ctx: RequestContext, command: str, **arguments: object) -> Any:
     """Send a command to the privileged service. Raises AdminError with a message in the user's
     language."""
-    privileged = ctx.console.privileged
     try:
-        if privileged is None:
-            raise Refused("absent")
-        return await privileged.call(command, **arguments)
+        return await ctx.console.require_privileged().call(command, **arguments)
     except Refused as refused:
         key = f"box.refused_{refused.code}"
         text = ctx.t(key) if key in texts(ctx.language) else refused.message

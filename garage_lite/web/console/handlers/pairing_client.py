@@ -16,7 +16,6 @@ from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.state.context import AttachedNode
@@ -53,17 +52,13 @@ async def pair_with(
     """
     if not is_local_client(target.host, ()):
         raise InvalidArgument("A new box can only be added from its own network.")
-    mesh = node.admin.mesh
-    if mesh is None:
-        raise AdminError(
-            "NotImplemented", "This node has no RPC listener, so it can't connect to other nodes."
-        )
+    mesh = node.admin.require_mesh()
     # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": target.url, "X-Garage-Lite": "1"}
     async with aiohttp.ClientSession(target.url, headers=headers) as session:
         identity = await _send_step(session, "newcomer", None)
         me, theirs = bytes(node.admin.facts.node), _bytes(identity, "id")
-        exchange = await node.slow_hash.run(
+        exchange = await node.admin.access.tokens.hasher.run(
             lambda: Spake2Exchange(Spake2Role.A, normalize_code(code), (me, theirs), entropy.token)
         )
         reply = await _send_step(

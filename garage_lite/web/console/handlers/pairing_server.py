@@ -99,8 +99,7 @@ async def _join(ctx: RequestContext, join: str, zone: str) -> None:
 
     The console can still be claimed later with the setup code. Raises GarageLiteError.
     """
-    progress, machine = ctx.console.progress, ctx.console.machine
-    assert progress is not None and machine is not None
+    progress, machine = ctx.progress, ctx.machine
     location = next((each for each in await machine.locations() if not each.problem), None)
     if location is None:
         raise Unavailable("This box has no disk that could be used: set it up in its own console.")

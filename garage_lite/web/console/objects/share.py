@@ -21,6 +21,7 @@ from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.s3.auth.signer import Signer
+from garage_lite.web.s3.handlers.buckets import names_of
 
 
 def stored_facts(version: ObjectVersion) -> Facts:
@@ -63,10 +64,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     if access_key is None:
         ctx.is_audited = False
         return as_json(None)
-    names = [name for name, _ in bucket.aliases.items()]
-    names += [
-        name for name, target in access_key.local_aliases.items() if target == bucket.id.hex()
-    ]
+    names = names_of(bucket, access_key)
     if not names:
         raise bad_request(coded("share.no_alias", "the bucket has no alias that a link could use"))
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"

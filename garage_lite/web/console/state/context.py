@@ -26,6 +26,7 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
+from garage_lite.privileged.protocol import Refused
 from garage_lite.updates.package import StagedPackage
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
@@ -79,7 +80,6 @@ class AttachedNode:
     {...})`."""
     s3: S3Context
     """The services for objects, uploads and listings."""
-    slow_hash: PasswordHasher
     history: TrafficHistory
 
 
@@ -140,7 +140,13 @@ class Console:
     def slow_hash(self) -> PasswordHasher:
         """Return the password hasher. The console shares the node's hasher, so that its memory is
         counted once."""
-        return self._own_hash if self.node is None else self.node.slow_hash
+        return self._own_hash if self.node is None else self.node.admin.access.tokens.hasher
+
+    def require_privileged(self) -> PrivilegedClient:
+        """Return the client of the privileged service. Raises Refused if there is none."""
+        if self.privileged is None:
+            raise Refused("absent")
+        return self.privileged
 
     @contextlib.contextmanager
     def running(self, node: AttachedNode) -> Iterator[None]:
@@ -184,6 +190,18 @@ class RequestContext:
         return self.console.node
 
     @property
+    def progress(self) -> WizardProgress:
+        """The wizard's progress, for a handler that has checked that there is a wizard."""
+        assert self.console.progress is not None
+        return self.console.progress
+
+    @property
+    def machine(self) -> Machine:
+        """The machine that the wizard sets up, under the same condition as `progress`."""
+        assert self.console.machine is not None
+        return self.console.machine
+
+    @property
     def appliance(self) -> Machine:
         """The appliance. Raises AdminError if there is none, or its node is not running."""
         if self.console.machine is None or self.console.node is None:
@@ -202,14 +220,9 @@ class RequestContext:
         """Return a message of the server, such as an error, in the user's language."""
         return translate_message(self.language, english)
 
-    def stream(self, status: int = 200, **headers: str) -> web.StreamResponse:
-        """Return a streaming response.
-
-        The handler writes the body after `await response.prepare(ctx.request)`. In the names of
-        `headers`, "_" stands for "-".
-        """
-        named = {name.replace("_", "-"): value for name, value in headers.items()}
-        return web.StreamResponse(status=status, headers={**HEADERS, **named})
+    def stream(self, status: int = 200) -> web.StreamResponse:
+        """Return a response whose body is written after `await response.prepare(ctx.request)`."""
+        return web.StreamResponse(status=status, headers=HEADERS)
 
     async def body(self) -> bytes:
         """Read a small request body. Raises AdminError if it is too long or arrives too slowly."""

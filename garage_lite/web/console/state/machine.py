@@ -28,7 +28,6 @@ class DataLocation:
     """The suffix of a translation key: "disk", "usb", "sd" (a memory card) or "system" (the system
     disk)."""
     model: str = ""
-    file_system: str = ""
     existing_node: str = ""
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""

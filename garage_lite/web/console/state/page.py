@@ -127,5 +127,5 @@ def checkbox(name: str, label: str, value: str = "yes", *, checked: bool = False
     )
 
 
-def button(label: str, kind: str = "primary", attributes: str = "") -> str:
-    return f'<button class="button {kind}"{attributes}>{escape(label)}</button>'
+def button(label: str, kind: str = "primary") -> str:
+    return f'<button class="button {kind}">{escape(label)}</button>'

@@ -70,7 +70,7 @@ RESTORE_PAGE: Final = "/setup/restore"
 """Where a user who has chosen a backup continues."""
 PROGRESS_PAGE: Final = "/setup/restoring"
 """Replaces every step while a backup is being restored."""
-_FIRST_WITH_NODE: Final = PAGES.index("bucket")
+FIRST_WITH_NODE: Final = PAGES.index("bucket")
 
 
 class WizardProgress:
@@ -125,7 +125,7 @@ class WizardProgress:
     def first_unfinished(self) -> int:
         """Return the index in PAGES of the first unfinished page."""
         if self.state is WizardState.HAS_LAYOUT:
-            return _FIRST_WITH_NODE + ("bucket" in self.drafts)
+            return FIRST_WITH_NODE + ("bucket" in self.drafts)
         if "path" not in self.drafts:
             return 0
         return 1 if "cluster" not in self.drafts else 2
@@ -135,7 +135,7 @@ class WizardProgress:
         have not been applied yet."""
         index = PAGES.index(page)
         if self.state is WizardState.HAS_LAYOUT:
-            return _FIRST_WITH_NODE <= index <= self.first_unfinished()
+            return FIRST_WITH_NODE <= index <= self.first_unfinished()
         return self.state is WizardState.CLAIMED and index <= self.first_unfinished()
 
     async def _store(self) -> None:

@@ -20,10 +20,6 @@ from garage_lite.web.console.state.page import (
 from garage_lite.web.console.wizard import disks
 
 
-async def show_disks(ctx: RequestContext) -> web.StreamResponse:
-    return await _disks_page(ctx)
-
-
 async def add_disk(ctx: RequestContext) -> web.StreamResponse:
     machine, fields = ctx.appliance, await ctx.form()
     choice = fields.get("place", "")
@@ -69,4 +65,4 @@ async def _disks_page(
     return document(ctx, t("machine.disk_title"), body, status=400 if wrong else 200, back="/disks")
 
 
-ROUTES: Final = (Route("GET", "/disks", show_disks), Route("POST", "/disks", add_disk, form=True))
+ROUTES: Final = (Route("GET", "/disks", _disks_page), Route("POST", "/disks", add_disk, form=True))

@@ -12,7 +12,7 @@ from aiohttp import web
 from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import FoundBackup, Machine
+from garage_lite.web.console.state.machine import FoundBackup
 from garage_lite.web.console.state.page import (
     button,
     disk_error_text,
@@ -56,48 +56,39 @@ def summary(ctx: RequestContext, backup: FoundBackup) -> str:
 
 
 @step("storage")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    return await _page(ctx, machine)
-
-
-@step("storage")
-async def choose(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     choice, folder = fields.get("backup", OTHER), unquote(fields.get("folder", ""))
     try:
         if choice == OTHER:
             if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
-                return await _page(ctx, machine, ctx.t("storage.no_path"), folder)
-            found = await machine.restorer.find_in(folder.rstrip("/") or "/")
+                return await _page(ctx, ctx.t("storage.no_path"), folder)
+            found = await ctx.machine.restorer.find_in(folder.rstrip("/") or "/")
         elif choice.startswith(":/") and choice.isprintable():
-            found = await machine.restorer.find_in(choice[1:])
+            found = await ctx.machine.restorer.find_in(choice[1:])
         else:
-            found = [each for each in await machine.restorer.find() if _value(each) == choice]
+            found = [each for each in await ctx.machine.restorer.find() if _value(each) == choice]
         if not found:
             raise Refused("changed")
         if found[0].is_locked and found[0].volume and ctx.console.privileged is not None:
             await ctx.console.privileged.call("attach_volume", volume=found[0].volume)
             return see_other(PATH)
     except Refused as refused:
-        return await _page(ctx, machine, disk_error_text(ctx, refused), folder)
+        return await _page(ctx, disk_error_text(ctx, refused), folder)
     if len(found) > 1:
-        return await _page(ctx, machine, folder=folder, found=found)
+        return await _page(ctx, folder=folder, found=found)
     if found[0].problem:
-        return await _page(ctx, machine, found[0].problem, folder)
-    await progress.save_drafts(backup=json.dumps(asdict(found[0]), ensure_ascii=False), started="")
-    machine.restorer.failure = None
+        return await _page(ctx, found[0].problem, folder)
+    await ctx.progress.save_drafts(
+        backup=json.dumps(asdict(found[0]), ensure_ascii=False), started=""
+    )
+    ctx.machine.restorer.failure = None
     return see_other(RESTORE_PAGE)
 
 
 @step("storage")
-async def cancel(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    await progress.save_drafts(backup="", started="")
+async def cancel(ctx: RequestContext) -> web.StreamResponse:
+    await ctx.progress.save_drafts(backup="", started="")
     return see_other("/setup/storage")
 
 
@@ -106,15 +97,11 @@ def _value(backup: FoundBackup) -> str:
 
 
 async def _page(
-    ctx: RequestContext,
-    machine: Machine,
-    wrong: str = "",
-    folder: str = "",
-    found: list[FoundBackup] | None = None,
+    ctx: RequestContext, wrong: str = "", folder: str = "", found: list[FoundBackup] | None = None
 ) -> web.Response:
     t = ctx.t
     try:
-        found = found or await machine.restorer.find()
+        found = found or await ctx.machine.restorer.find()
     except Refused as refused:
         found, wrong = [], wrong or disk_error_text(ctx, refused)
     usable = [each for each in found if not each.problem]
@@ -144,7 +131,7 @@ async def _page(
 
 
 ROUTES: Final = (
-    Route("GET", PATH, show),
+    Route("GET", PATH, step("storage")(_page)),
     Route("POST", PATH, choose, form=True),
     Route("POST", f"{PATH}/cancel", cancel, form=True),
 )

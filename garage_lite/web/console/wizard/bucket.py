@@ -12,9 +12,7 @@ from garage_lite.web.admin.handlers.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, checkbox, field, see_other
-from garage_lite.web.console.state.wizard_state import WizardProgress
 from garage_lite.web.console.wizard.steps import step, step_page
 
 PURPOSES: Final = {
@@ -38,53 +36,47 @@ _PUBLIC_CORS_RULE: Final = {
 
 
 @step("bucket")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    purpose = progress.drafts.get("purpose", "files")
-    name = progress.drafts.get("bucket", PURPOSES[purpose])
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    purpose = ctx.progress.drafts.get("purpose", "files")
+    name = ctx.progress.drafts.get("bucket", PURPOSES[purpose])
     return _page(ctx, purpose, name, encrypt=await _encrypts_new_buckets(ctx))
 
 
 @step("bucket")
-async def make(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def make(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     purpose = fields.get("purpose", "")
     if purpose not in PURPOSES:
         purpose = "other"
     name = plain(fields.get("bucket", "")).lower() or PURPOSES[purpose]
-    if name == progress.drafts.get("bucket"):
-        return see_other(progress.page())
+    if name == ctx.progress.drafts.get("bucket"):
+        return see_other(ctx.progress.page())
     encrypt, vault = "encrypt" in fields, purpose == "backups" and "vault" in fields
     try:
         if encrypt != await _encrypts_new_buckets(ctx):
             await call(ctx.node.admin, "SetNewBucketEncryption", {"enabled": encrypt})
-        key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES, vault=vault)
+        key_id = await _make(ctx, name, public=purpose in PUBLIC_PURPOSES, vault=vault)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
         wrong = ctx.t("bucket.taken") if taken else ctx.message(error.message)
         return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt, vault=vault)
-    await progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
-    return see_other(progress.page())
+    await ctx.progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
+    return see_other(ctx.progress.page())
 
 
 async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
     return bool((await call(ctx.node.admin, "GetNewBucketEncryption", None))["enabled"])
 
 
-async def _make(
-    ctx: RequestContext, progress: WizardProgress, name: str, *, public: bool, vault: bool
-) -> str:
+async def _make(ctx: RequestContext, name: str, *, public: bool, vault: bool) -> str:
     """Create the bucket and its access key, and return the key's id.
 
     Raises AdminError. A retry reuses the bucket that the first attempt created.
     """
     admin = ctx.node.admin
-    if progress.drafts.get("made") != name:
+    if ctx.progress.drafts.get("made") != name:
         await call(admin, "CreateBucket", {"globalAlias": name})
-        await progress.save_drafts(made=name)
+        await ctx.progress.save_drafts(made=name)
     bucket: dict[str, Any] = await call(admin, "GetBucketInfo", {"globalAlias": name})
     encrypt = await _encrypts_new_buckets(ctx)
     if encrypt != ("encryption" in bucket):  # the switch was changed before a retry
@@ -140,7 +132,7 @@ def _page(
         f'<form method="post" action="/setup/finish">{button(t("bucket.later"), "quiet")}</form>'
     )
     status = 400 if wrong else 200
-    return step_page(ctx, "bucket", body, status=status, scripts=("bucket.js",), previous=False)
+    return step_page(ctx, "bucket", body, status=status, scripts=("bucket.js",))
 
 
 ROUTES: Final = (

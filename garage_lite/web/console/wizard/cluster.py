@@ -13,9 +13,9 @@ from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.invitation import decode, encode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import Machine, SetupPlan
+from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress
+from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import backup_choice
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
@@ -26,63 +26,57 @@ NEW, JOIN, RESTORE, BACKUP = "new", "join", "restore", "backup"
 
 
 @step("cluster")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    speed = int(progress.drafts.get("speed", 0))
-    cluster, join = progress.drafts.get("cluster", NEW), progress.drafts.get("join", "")
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    speed = int(ctx.progress.drafts.get("speed", 0))
+    cluster, join = ctx.progress.drafts.get("cluster", NEW), ctx.progress.drafts.get("join", "")
     return _page(ctx, cluster, join, speed=speed)
 
 
 @step("cluster")
-async def choose(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     cluster = fields.get("cluster", NEW)
     if cluster == RESTORE:
-        return await _restore(ctx, progress, machine, fields)
+        return await _restore(ctx, fields)
     if cluster == BACKUP:
-        await progress.save_drafts(into=progress.drafts["path"])
+        await ctx.progress.save_drafts(into=ctx.progress.drafts["path"])
         return see_other(backup_choice.PATH)
     if cluster != JOIN:
-        await progress.save_drafts(cluster=NEW, join="")
-        return see_other(progress.page())
+        await ctx.progress.save_drafts(cluster=NEW, join="")
+        return see_other(ctx.progress.page())
     text = fields.get("join", "")
     try:
         text = encode(decode(text))
     except GarageLiteError as error:
         wrong = ctx.t("cluster.unreadable", why=error.message)
         return _page(ctx, JOIN, text, wrong_join=wrong)
-    await progress.save_drafts(cluster=JOIN, join=text)
-    return see_other(progress.page())
+    await ctx.progress.save_drafts(cluster=JOIN, join=text)
+    return see_other(ctx.progress.page())
 
 
-async def _restore(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine, fields: dict[str, str]
-) -> web.StreamResponse:
+async def _restore(ctx: RequestContext, fields: dict[str, str]) -> web.StreamResponse:
     """Restore the node immediately, so that the kit's secrets are stored only in the node's own
     files."""
     try:
         opened = partial(unseal, fields.get("kit", ""), fields.get("phrase", ""))
         kit = await ctx.console.slow_hash().run(opened)
-        await machine.set_up(_plan(progress, machine, kit))
+        await ctx.machine.set_up(_plan(ctx, kit))
     except GarageLiteError as error:
         return _page(ctx, RESTORE, "", failure=ctx.message(error.message))
-    await progress.advance(WizardEvent.LAID_OUT)
-    await progress.advance(WizardEvent.FINISHED)
+    await ctx.progress.advance(WizardEvent.LAID_OUT)
+    await ctx.progress.advance(WizardEvent.FINISHED)
     return see_other("/setup/done?restored")
 
 
-def _plan(progress: WizardProgress, machine: Machine, kit: RecoveryKit) -> SetupPlan:
+def _plan(ctx: RequestContext, kit: RecoveryKit) -> SetupPlan:
     """Return a plan with the node's former role. That role is used only if no other node remembers
     it."""
-    path, capacity = progress.drafts["path"], int(progress.drafts["capacity"])
+    path, capacity = ctx.progress.drafts["path"], int(ctx.progress.drafts["capacity"])
     own = key_from_seed(kit.node_key[:32]).node.hex()
     for node, zone, _, tags in kit.roles:
         if node == own:
             return SetupPlan(path, capacity, str(zone), tuple(map(str, tags)), kit=kit)
-    return SetupPlan(path, capacity, kit.hostname or machine.hostname, kit=kit)
+    return SetupPlan(path, capacity, kit.hostname or ctx.machine.hostname, kit=kit)
 
 
 def _page(

@@ -19,9 +19,8 @@ from garage_lite.web.admin.handlers.durability import (
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
-from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard.smoke_test import run_smoke_test
 from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, BucketAccess, Snippet, snippets
 from garage_lite.web.console.wizard.steps import step, step_page
@@ -38,54 +37,36 @@ _APPLICATION_BY_PURPOSE: Final = {
 
 
 @step("connect")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    return _page(ctx, progress)
-
-
-@step("connect")
-async def test(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def test(ctx: RequestContext) -> web.StreamResponse:
     region, now_s = ctx.node.admin.facts.region, ctx.console.clock.now_us() // 1_000_000
-    host = f"127.0.0.1:{machine.s3_port}"
-    error = await run_smoke_test(
-        host, progress.drafts["bucket"], _key(ctx, progress), region, now_s
-    )
+    host = f"127.0.0.1:{ctx.machine.s3_port}"
+    error = await run_smoke_test(host, ctx.progress.drafts["bucket"], _key(ctx), region, now_s)
     if error:
         text = notice(ctx.t("connect.failed", why=error), "bad")
     else:
         text = notice(ctx.t("connect.works"), "good", ' role="status"')
-    return _page(ctx, progress, text, worked=not error)
+    return await _page(ctx, text, worked=not error)
 
 
 @step("bucket")
-async def finish(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    await progress.advance(WizardEvent.FINISHED)
+async def finish(ctx: RequestContext) -> web.StreamResponse:
+    await ctx.progress.advance(WizardEvent.FINISHED)
     return see_other("/setup/done")
 
 
-def _key(ctx: RequestContext, progress: WizardProgress) -> AccessKey:
+def _key(ctx: RequestContext) -> AccessKey:
     """Return the access key that the wizard created. Raises NoSuchAccessKey."""
-    return existing_key(ctx.node.admin, progress.drafts["key"])
+    return existing_key(ctx.node.admin, ctx.progress.drafts["key"])
 
 
-def _page(
-    ctx: RequestContext,
-    progress: WizardProgress,
-    result: str = "",
-    worked: bool = False,
-) -> web.Response:
-    t, key = ctx.t, _key(ctx, progress)
-    admin, bucket = ctx.node.admin, progress.drafts["bucket"]
+async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> web.Response:
+    t, key = ctx.t, _key(ctx)
+    admin, bucket = ctx.node.admin, ctx.progress.drafts["bucket"]
     site_url = public_site_url(admin, bucket)
     access = BucketAccess(
         s3_endpoint(ctx), admin.facts.region, bucket, key.id, key.secret, site_url
     )
-    opened = _APPLICATION_BY_PURPOSE.get(progress.drafts.get("purpose", ""), "aws")
+    opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
     first, second = ("", "primary") if worked else ("primary", "")
     body = (
@@ -97,7 +78,7 @@ def _page(
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
         f'<form method="post" action="/setup/finish">{button(t("connect.finish"), second)}</form>'
     )
-    return step_page(ctx, "connect", body, scripts=("connect.js",), previous=False)
+    return step_page(ctx, "connect", body, scripts=("connect.js",))
 
 
 def _facts(ctx: RequestContext, access: BucketAccess) -> str:
@@ -174,7 +155,7 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
 
 
 ROUTES: Final = (
-    Route("GET", "/setup/connect", show),
+    Route("GET", "/setup/connect", step("connect")(_page)),
     Route("POST", "/setup/test", test, form=True),
     Route("POST", "/setup/finish", finish, form=True),
     Route("GET", "/setup/done", done),

@@ -62,9 +62,7 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     Raises Refused, in particular if the disk holds data and `fields` do not confirm its name, or
     if it holds a backup and they do not confirm that too.
     """
-    privileged, id = ctx.console.privileged, choice.removeprefix(CHOICE)
-    if privileged is None:
-        raise Refused("absent")
+    privileged, id = ctx.console.require_privileged(), choice.removeprefix(CHOICE)
     id, _, mode = id.partition(":")
     disk = next((each for each in await privileged.disks() if each.id == id), None)
     if disk is None:
@@ -83,9 +81,8 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
 
 
 async def _refuse_backup_disk(ctx: RequestContext, disk: HostDisk) -> None:
-    assert ctx.console.machine is not None
     # An entry without a path is a file system that can't be mounted.
-    found = [each for each in await ctx.console.machine.restorer.find(disk.name) if each.path]
+    found = [each for each in await ctx.machine.restorer.find(disk.name) if each.path]
     if found:
         raise Refused(HOLDS_BACKUP)
 

@@ -10,9 +10,9 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import Machine, SetupPlan
+from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress
+from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard.steps import step, step_page
 
 NAME_LENGTH_MAX: Final = 60
@@ -20,26 +20,22 @@ _COORDINATES: Final = re.compile(r"-?\d{1,3}(\.\d{1,4})?,-?\d{1,3}(\.\d{1,4})?")
 
 
 @step("place")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    drafts = {"name": machine.hostname, **progress.drafts}
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    drafts = {"name": ctx.machine.hostname, **ctx.progress.drafts}
     return _page(ctx, drafts)
 
 
 @step("place")
-async def start_node(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def start_node(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     name = " ".join(fields.get("name", "").split())[:NAME_LENGTH_MAX]
     zone = " ".join(fields.get("zone", "").split())[:NAME_LENGTH_MAX]
     spot = fields.get("spot", "")
     spot = spot if _COORDINATES.fullmatch(spot) else ""
-    await progress.save_drafts(name=name, zone=zone, spot=spot)
+    await ctx.progress.save_drafts(name=name, zone=zone, spot=spot)
     if not zone:
-        return _page(ctx, progress.drafts, wrong_zone=ctx.t("place.no_zone"))
-    drafts = progress.drafts
+        return _page(ctx, ctx.progress.drafts, wrong_zone=ctx.t("place.no_zone"))
+    drafts = ctx.progress.drafts
     tags = tuple(tag for tag in (name, f"geo:{spot}" if spot else "") if tag)
     plan = SetupPlan(
         drafts["path"],
@@ -50,14 +46,14 @@ async def start_node(
         existing_node=drafts.get("holds", ""),
     )
     try:
-        await machine.set_up(plan)
+        await ctx.machine.set_up(plan)
     except GarageLiteError as error:
         return _page(ctx, drafts, failure=error.message)
     if drafts.get("join"):
-        await progress.advance(WizardEvent.JOINED)
+        await ctx.progress.advance(WizardEvent.JOINED)
         return see_other("/setup/done")
-    await progress.advance(WizardEvent.LAID_OUT)
-    return see_other(progress.page())
+    await ctx.progress.advance(WizardEvent.LAID_OUT)
+    return see_other(ctx.progress.page())
 
 
 def _page(

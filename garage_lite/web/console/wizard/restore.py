@@ -14,7 +14,7 @@ from aiohttp import web
 from garage_lite.core.health.backups import Progress
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import DataLocation, FoundBackup, Machine, RestorePlan
+from garage_lite.web.console.state.machine import DataLocation, FoundBackup, RestorePlan
 from garage_lite.web.console.state.page import (
     button,
     checkbox,
@@ -26,7 +26,6 @@ from garage_lite.web.console.state.page import (
 from garage_lite.web.console.state.wizard_state import (
     PROGRESS_PAGE,
     RESTORE_PAGE,
-    WizardProgress,
     WizardState,
 )
 from garage_lite.web.console.wizard import backup_choice, disks, storage
@@ -49,26 +48,22 @@ def as_target(place: DataLocation, backup: FoundBackup) -> DataLocation:
 
 
 @step("storage")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    backup, failure = backup_choice.chosen_backup(progress), machine.restorer.failure
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    backup, failure = backup_choice.chosen_backup(ctx.progress), ctx.machine.restorer.failure
     if backup is None:
         return see_other(backup_choice.PATH)
     wrong = ""
     if failure is not None:
         why = ctx.t("restore.disk_gone") if failure.is_disk_gone else failure.message
         wrong = ctx.t("restore.failed", why=why)
-    elif progress.drafts.get("started"):
+    elif ctx.progress.drafts.get("started"):
         wrong = ctx.t("restore.interrupted")
-    return await _form(ctx, progress, machine, backup, wrong, progress.drafts.get("into", ""), 200)
+    return await _form(ctx, backup, wrong, ctx.progress.drafts.get("into", ""), 200)
 
 
 @step("storage")
-async def start(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    backup, fields = backup_choice.chosen_backup(progress), await ctx.form()
+async def start(ctx: RequestContext) -> web.StreamResponse:
+    backup, fields = backup_choice.chosen_backup(ctx.progress), await ctx.form()
     if backup is None:
         return see_other(backup_choice.PATH)
     path = storage.chosen_place(fields)
@@ -79,16 +74,16 @@ async def start(
     except Refused as refused:
         wrong = disk_error_text(ctx, refused)
         is_backup = refused.code == disks.HOLDS_BACKUP
-        return await _form(ctx, progress, machine, backup, wrong, path, holds_backup=is_backup)
+        return await _form(ctx, backup, wrong, path, holds_backup=is_backup)
     if not storage.is_folder(path):
-        return await _form(ctx, progress, machine, backup, ctx.t("storage.no_path"), path)
-    problem = as_target(await machine.probe(path), backup).problem
+        return await _form(ctx, backup, ctx.t("storage.no_path"), path)
+    problem = as_target(await ctx.machine.probe(path), backup).problem
     if problem:
         wrong = ctx.t(f"storage.{problem}", path=path)
-        return await _form(ctx, progress, machine, backup, wrong, path)
+        return await _form(ctx, backup, wrong, path)
     keep = fields.get("keep_password", "")
-    await progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")
-    machine.restorer.start(RestorePlan(backup, path, "partial" in fields))
+    await ctx.progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")
+    ctx.machine.restorer.start(RestorePlan(backup, path, "partial" in fields))
     return see_other(PROGRESS_PAGE)
 
 
@@ -117,8 +112,6 @@ async def _backup_disks(ctx: RequestContext, backup: FoundBackup) -> set[str]:
 
 async def _form(
     ctx: RequestContext,
-    progress: WizardProgress,
-    machine: Machine,
     backup: FoundBackup,
     wrong: str,
     picked: str,
@@ -126,19 +119,19 @@ async def _form(
     *,
     holds_backup: bool = False,
 ) -> web.Response:
-    t, failure, source = ctx.t, machine.restorer.failure, await _backup_disks(ctx, backup)
+    t, failure, source = ctx.t, ctx.machine.restorer.failure, await _backup_disks(ctx, backup)
     places = [
         replace(place, problem="backup_source")
         if place.device in source and place.kind != "system"
         else as_target(place, backup)
-        for place in await machine.locations()
+        for place in await ctx.machine.locations()
     ]
     found = [
         disk._replace(state=disks.KEPT) if disk.state == "ours" else disk
         for disk in await disks.list_disks(ctx)
         if disk.name not in source
     ]
-    is_kept = bool(progress.drafts.get("keep_password"))
+    is_kept = bool(ctx.progress.drafts.get("keep_password"))
     options = checkbox("keep_password", t("restore.keep_password"), checked=is_kept)
     if failure is not None and failure.is_partial_possible:
         options += checkbox("partial", t("restore.partial"))

@@ -4,7 +4,7 @@ is available.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from html import escape
 from typing import Final
 
@@ -12,9 +12,8 @@ from aiohttp import web
 
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import Handler, RequestContext
-from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import document, see_other
-from garage_lite.web.console.state.wizard_state import PAGES, PROGRESS_PAGE, WizardProgress
+from garage_lite.web.console.state.wizard_state import FIRST_WITH_NODE, PAGES, PROGRESS_PAGE
 
 STEPS: Final = 1 + len(PAGES)
 
@@ -33,18 +32,12 @@ def step_indicator(ctx: RequestContext, number: int) -> str:
 
 
 def step_page(
-    ctx: RequestContext,
-    page: str,
-    body: str,
-    *,
-    status: int = 200,
-    scripts: Sequence[str] = (),
-    previous: bool = True,
+    ctx: RequestContext, page: str, body: str, *, status: int = 200, scripts: Sequence[str] = ()
 ) -> web.Response:
     """Render one of PAGES with its title, and a link to the previous page if that can still be
     changed."""
     number = PAGES.index(page)
-    if previous and number:
+    if 0 < number < FIRST_WITH_NODE:
         label = escape(ctx.t("setup.back"))
         body += f'<p><a href="/setup/{PAGES[number - 1]}">{label}</a></p>'
     title = ctx.t(f"{page}.title")
@@ -53,14 +46,11 @@ def step_page(
     return document(ctx, title, body, status=status, scripts=scripts, above=above, back=back)
 
 
-StepHandler = Callable[[RequestContext, WizardProgress, Machine], Awaitable[web.StreamResponse]]
-
-
-def step(page: str) -> Callable[[StepHandler], Handler]:
+def step(page: str) -> Callable[[Handler], Handler]:
     """Decorate a handler so that it runs only while its page is available. Otherwise the user is
     redirected to the current step."""
 
-    def decorate(handler: StepHandler) -> Handler:
+    def decorate(handler: Handler) -> Handler:
         async def guarded(ctx: RequestContext) -> web.StreamResponse:
             progress, machine = ctx.console.progress, ctx.console.machine
             if progress is None or machine is None:
@@ -71,7 +61,7 @@ def step(page: str) -> Callable[[StepHandler], Handler]:
                 return see_other(PROGRESS_PAGE)
             if machine.failure or not progress.may_show(page):
                 return see_other("/" if machine.failure else progress.page())
-            return await handler(ctx, progress, machine)
+            return await handler(ctx)
 
         return guarded
 

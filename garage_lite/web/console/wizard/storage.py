@@ -15,9 +15,8 @@ from aiohttp import web
 from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import DataLocation, Machine
+from garage_lite.web.console.state.machine import DataLocation
 from garage_lite.web.console.state.page import button, disk_error_text, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import WizardProgress
 from garage_lite.web.console.wizard import backup_choice, disks
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
@@ -34,16 +33,7 @@ NO_PRESELECT_RANK: Final = 7
 
 
 @step("storage")
-async def show(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
-    return await _page(ctx, progress, machine)
-
-
-@step("storage")
-async def choose(
-    ctx: RequestContext, progress: WizardProgress, machine: Machine
-) -> web.StreamResponse:
+async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     path = chosen_place(fields)
     share = fields.get("share", "")
@@ -55,25 +45,17 @@ async def choose(
         except Refused as refused:
             message = disk_error_text(ctx, refused)
             is_backup = refused.code == disks.HOLDS_BACKUP
-            return await _page(
-                ctx,
-                progress,
-                machine,
-                wrong=message,
-                status=400,
-                picked=path,
-                holds_backup=is_backup,
-            )
+            return await _page(ctx, wrong=message, picked=path, holds_backup=is_backup)
     if not is_folder(path):
         message = ctx.t("storage.no_path")
-        return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
-    place = await machine.probe(path)
+        return await _page(ctx, wrong=message, picked=path)
+    place = await ctx.machine.probe(path)
     if place.problem:
         message = ctx.t(f"storage.{place.problem}", path=path)
-        return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
+        return await _page(ctx, wrong=message, picked=path)
     capacity = capacity_of(place, int(share))
     speed = str(place.speed)
-    await progress.save_drafts(
+    await ctx.progress.save_drafts(
         path=path,
         share=share,
         capacity=str(capacity),
@@ -81,7 +63,7 @@ async def choose(
         speed=speed,
         backup="",
     )
-    return see_other(progress.page())
+    return see_other(ctx.progress.page())
 
 
 def capacity_of(place: DataLocation, share: int) -> int:
@@ -92,20 +74,13 @@ def capacity_of(place: DataLocation, share: int) -> int:
 
 
 async def _page(
-    ctx: RequestContext,
-    progress: WizardProgress,
-    machine: Machine,
-    *,
-    wrong: str = "",
-    status: int = 200,
-    picked: str = "",
-    holds_backup: bool = False,
+    ctx: RequestContext, *, wrong: str = "", picked: str = "", holds_backup: bool = False
 ) -> web.Response:
     """Render the page. If the form is shown again, `picked` is the disk or directory that was
     selected."""
-    t, places, found = ctx.t, await machine.locations(), await disks.list_disks(ctx)
-    before = picked or progress.drafts.get("path", "")
-    share = progress.drafts.get("share", str(DEFAULT_PERCENT))
+    t, places, found = ctx.t, await ctx.machine.locations(), await disks.list_disks(ctx)
+    before = picked or ctx.progress.drafts.get("path", "")
+    share = ctx.progress.drafts.get("share", str(DEFAULT_PERCENT))
     body = (
         f'<p>{escape(t("storage.intro"))} <a href="{backup_choice.PATH}">'
         f"{escape(t('restore.link'))}</a></p>{notice(wrong, 'bad') if wrong else ''}"
@@ -119,7 +94,7 @@ async def _page(
         f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
         f"{button(t('setup.next'))}</form>"
     )
-    return step_page(ctx, "storage", body, status=status, scripts=("storage.js",))
+    return step_page(ctx, "storage", body, status=400 if wrong else 200, scripts=("storage.js",))
 
 
 def place_choices(
@@ -229,6 +204,6 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
 
 
 ROUTES: Final = (
-    Route("GET", "/setup/storage", show),
+    Route("GET", "/setup/storage", step("storage")(_page)),
     Route("POST", "/setup/storage", choose, form=True),
 )

@@ -35,7 +35,7 @@ _PARTS: Final = frozenset(
 )
 _OPTIONAL: Final = ("HostName", "HttpErrorCodeReturnedEquals", "HttpRedirectCode", "Protocol")
 """Elements that count as absent when they are empty."""
-_REDIRECT: Final = {
+REDIRECT_FIELDS: Final = {
     "HostName": "host",
     "Protocol": "protocol",
     "ReplaceKeyPrefixWith": "replace_prefix",
@@ -77,8 +77,8 @@ def read(root: Element) -> WebsiteDocument:
     discard_empty(root, _OPTIONAL)
     check_children(root, _PARTS)
     every = _inner(root, "RedirectAllRequestsTo", _redirect_all)
-    index = _inner(root, "IndexDocument", _only("Suffix"))
-    error = _inner(root, "ErrorDocument", _only("Key"))
+    index = _inner(root, "IndexDocument", lambda inner: _only("Suffix", inner))
+    error = _inner(root, "ErrorDocument", lambda inner: _only("Key", inner))
     rules = _inner(root, "RoutingRules", _rules)
     if every is not None and (index is not None or error is not None or rules is not None):
         raise S3Error(
@@ -145,7 +145,7 @@ def _rule(element: Element) -> RoutingRule:
 
 
 def _redirect(element: Element) -> RedirectTo:
-    values = _values(element, frozenset([*_REDIRECT, "HttpRedirectCode"]))
+    values = _values(element, frozenset([*REDIRECT_FIELDS, "HttpRedirectCode"]))
     if not values:
         raise malformed_xml()
     code = values.pop("HttpRedirectCode", None)
@@ -154,7 +154,7 @@ def _redirect(element: Element) -> RedirectTo:
     else:
         redirect = RedirectTo(code=_code(code))
     for name, value in values.items():
-        redirect[_REDIRECT[name]] = value  # type: ignore[literal-required]
+        redirect[REDIRECT_FIELDS[name]] = value  # type: ignore[literal-required]
     return redirect
 
 
@@ -165,16 +165,12 @@ def _code(text: str) -> int:
     return int(text)
 
 
-def _only(name: str) -> Callable[[Element], str]:
-    """Return a parser for an element whose only child is the text element `name`."""
-
-    def read_text(element: Element) -> str:
-        values = _values(element, frozenset([name]))
-        if name not in values:
-            raise malformed_xml()
-        return values[name]
-
-    return read_text
+def _only(name: str, element: Element) -> str:
+    """Return the text of an element's only child, which must be `name`."""
+    values = _values(element, frozenset([name]))
+    if name not in values:
+        raise malformed_xml()
+    return values[name]
 
 
 def _values(element: Element, names: frozenset[str]) -> dict[str, str]:

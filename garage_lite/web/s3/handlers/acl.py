@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.errors import AccessDenied, KeyIsDeleted
+from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.access.settings import (
     ACL_ATTRIBUTE,
     ACL_GENERATION,
@@ -26,7 +26,7 @@ from garage_lite.core.model.access.settings import (
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.handlers.get import marker_error
+from garage_lite.web.s3.handlers.object_access import addressed_version
 from garage_lite.web.s3.protocol.config_xml import read_body, text
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -135,8 +135,7 @@ async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse
     check_supported_headers(request.headers)
     if acl is None or (acl == PUBLIC_READ and not enabled):
         raise _unsupported()
-    version_id = request.query.get("versionId") or None
-    try:
+    with addressed_version(request) as version_id:
         version = await context.objects.head(bucket.id, request.key, version_id)
         generation = bucket.documents.get(ACL_GENERATION)
         if acl == PUBLIC_READ and version.attributes.get(ACL_GENERATION) != generation:
@@ -147,8 +146,6 @@ async def put_object_acl(context: S3Context, request: S3Request) -> HttpResponse
             version = await context.objects.set_attribute(
                 bucket.id, request.key, version_id, ACL_ATTRIBUTE, acl
             )
-    except KeyIsDeleted as marker:
-        raise marker_error(marker, request, named=version_id is not None) from None
     return HttpResponse(headers=[] if version.null else [("x-amz-version-id", version.version_id)])
 
 

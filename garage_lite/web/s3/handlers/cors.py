@@ -11,6 +11,7 @@ from garage_lite.core.model.cors import (
     requested,
     response_headers,
 )
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -34,7 +35,7 @@ async def preflight(context: S3Context, request: S3Request) -> HttpResponse:
     if method is None or method not in METHODS - {"*"}:
         raise S3Error("BadRequest", f"Invalid Access-Control-Request-Method: {method or 'null'}")
     names = requested(request.header("access-control-request-headers"))
-    buckets = await _buckets_named(context, request.bucket_name)
+    buckets = await buckets_named(context.catalog, request.bucket_name)
     for bucket in buckets:
         headers = allowed(bucket.cors.value, origin, method, names)
         if headers is not None:
@@ -42,13 +43,12 @@ async def preflight(context: S3Context, request: S3Request) -> HttpResponse:
     raise _refused(request, method, buckets)
 
 
-async def _buckets_named(context: S3Context, name: str) -> list[Bucket]:
+async def buckets_named(catalog: CatalogCache, name: str) -> list[Bucket]:
     """Return all buckets with this global or local alias, since a preflight has no access key."""
-    catalog = context.catalog
     if not catalog.is_fresh:
         await catalog.ensure_fresh()
     found = catalog.buckets_named(name)
-    if not found:
+    if not found and name:
         await catalog.fetch_latest()
         found = catalog.buckets_named(name)
     return found

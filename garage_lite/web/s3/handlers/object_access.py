@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from garage_lite.core.errors import KeyIsDeleted, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.access.actions import GET_OBJECT, ON_EXISTING_OBJECTS
@@ -19,6 +20,7 @@ from garage_lite.web.s3.auth.permissions import (
 )
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.request import S3Request
 
 
 async def authorize_target(context: S3Context, facts: RequestFacts) -> None:
@@ -79,3 +81,13 @@ async def authorize_copy(
         if not granted and not may_list_key(source):
             raise denial(request, action, source.bucket) from None
     return check
+
+
+@contextmanager
+def addressed_version(request: S3Request) -> Iterator[str | None]:
+    """Yield the requested version id, and turn a delete marker into its S3 error."""
+    version_id = request.query.get("versionId") or None
+    try:
+        yield version_id
+    except KeyIsDeleted as marker:
+        raise marker_error(marker, request, named=version_id is not None) from None

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
-from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock, parse_date
 from garage_lite.core.model.vault import (
     check_not_weaker,
@@ -17,12 +13,10 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import HOLD_STATES, check_limits, may_bypass
 from garage_lite.web.s3.documents.object_lock import BYTES_MAX, read_mode
-from garage_lite.web.s3.handlers.get import marker_error
-from garage_lite.web.s3.handlers.object_access import authorize_target
+from garage_lite.web.s3.handlers.object_access import addressed_version, authorize_target
 from garage_lite.web.s3.protocol.config_xml import (
     check_children,
     read_body,
-    read_document,
     text,
     tree_xml,
 )
@@ -43,7 +37,7 @@ async def get_retention(context: S3Context, request: S3Request) -> HttpResponse:
 async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
     """Set the retention of a version. An empty document removes it."""
     require_lock(request.bucket)
-    root = await read_document(request, "Retention", BYTES_MAX)
+    root = parse_body(await read_body(request, BYTES_MAX), "Retention")
     check_children(root, ("Mode", "RetainUntilDate"))
     retention = None
     if root.children:
@@ -57,7 +51,7 @@ async def put_retention(context: S3Context, request: S3Request) -> HttpResponse:
     if is_vault(request.bucket) or former_locks(request.bucket):
         shown, now_ms = (await _lock(context, request)).retention, context.clock.now_ms()
         check_not_weaker(shown, retention, now_ms, bypass=bypass)
-    with _version_id(request) as version_id:
+    with addressed_version(request) as version_id:
         await context.objects.set_retention(
             request.bucket, request.key, version_id, retention, bypass=bypass
         )
@@ -79,7 +73,7 @@ async def put_legal_hold(context: S3Context, request: S3Request) -> HttpResponse
     if is_on is None:
         raise malformed_xml()
     await _authorize(context, request, VersionLock(legal_hold=is_on))
-    with _version_id(request) as version_id:
+    with addressed_version(request) as version_id:
         await context.objects.set_legal_hold(request.bucket, request.key, version_id, is_on)
     return HttpResponse()
 
@@ -94,22 +88,12 @@ async def _authorize(context: S3Context, request: S3Request, lock: VersionLock) 
 
 
 async def _lock(context: S3Context, request: S3Request) -> VersionLock:
-    with _version_id(request) as version_id:
+    with addressed_version(request) as version_id:
         version = await context.objects.head(request.bucket.id, request.key, version_id)
     require_lock(request.bucket)
     return await context.objects.effective_lock(
         request.bucket, request.key, version, is_current=version_id is None
     )
-
-
-@contextmanager
-def _version_id(request: S3Request) -> Iterator[str | None]:
-    """Yield the requested version id, and turn a delete marker into its S3 error."""
-    version_id = request.query.get("versionId") or None
-    try:
-        yield version_id
-    except KeyIsDeleted as marker:
-        raise marker_error(marker, request, named=version_id is not None) from None
 
 
 def _not_set() -> S3Error:

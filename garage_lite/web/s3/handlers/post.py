@@ -65,10 +65,7 @@ class PostForm:
     @property
     def key(self) -> bytes:
         """The object key. Raises InvalidArgument or KeyTooLong."""
-        text = self.fields.get("key", "")
-        if not text:
-            raise missing_field("key")
-        key = text.replace(_FILE_NAME, self.file_name).encode()
+        key = self.fields.get("key", "").replace(_FILE_NAME, self.file_name).encode()
         if not key:
             raise missing_field("key")
         check_key(key)

@@ -6,7 +6,6 @@ requires read permission on the bucket, and setting them requires write permissi
 
 from __future__ import annotations
 
-from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import (
     ATTRIBUTE,
@@ -17,8 +16,7 @@ from garage_lite.core.model.tags import (
 )
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
-from garage_lite.web.s3.handlers.get import marker_error
-from garage_lite.web.s3.handlers.object_access import authorize_target
+from garage_lite.web.s3.handlers.object_access import addressed_version, authorize_target
 from garage_lite.web.s3.protocol.config_xml import read_body, tree_xml
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.request import S3Request
@@ -27,13 +25,11 @@ from garage_lite.web.s3.protocol.tags import TAGGING_BYTES_MAX, parse_tagging, t
 
 
 async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
-    version_id = request.query.get("versionId") or None
-    try:
+    with addressed_version(request) as version_id:
         version = request.checked_version or await context.objects.head(
             request.bucket.id, request.key, version_id
         )
-    except KeyIsDeleted as marker:
-        raise marker_error(marker, request, named=version_id is not None) from None
+
     tags = from_attributes(version.attributes)
     return xml_response("Tagging", tree_xml(tagging_tree(tags)), *_version_header(version))
 
@@ -51,14 +47,11 @@ async def delete_object_tagging(context: S3Context, request: S3Request) -> HttpR
 
 
 async def _set(context: S3Context, request: S3Request, tags: Tags) -> ObjectVersion:
-    version_id = request.query.get("versionId") or None
     value = document(tags) or None
-    try:
+    with addressed_version(request) as version_id:
         return await context.objects.set_attribute(
             request.bucket.id, request.key, version_id, ATTRIBUTE, value
         )
-    except KeyIsDeleted as marker:
-        raise marker_error(marker, request, named=version_id is not None) from None
 
 
 def _version_header(version: ObjectVersion) -> list[tuple[str, str]]:

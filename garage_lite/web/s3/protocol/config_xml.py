@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import BodyTooLarge
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_bool
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_bool
 from garage_lite.web.s3.protocol.xml import Element, escape
 
 _NUMBER_DIGITS_MAX: Final = 19
@@ -23,11 +23,6 @@ async def read_body(request: S3Request, bytes_max: int) -> bytes:
         return await request.body.read_all(bytes_max)
     except BodyTooLarge as error:
         raise malformed_xml() from error
-
-
-async def read_document(request: S3Request, root: str, bytes_max: int) -> Element:
-    """Return the root element of the body. Raises MalformedXML if it is invalid or too long."""
-    return parse_body(await read_body(request, bytes_max), root)
 
 
 def check_children(

@@ -190,3 +190,12 @@ def error_xml(error: S3Error, resource: str, request_id: str, host_id: str) -> b
         f"<HostId>{host_id}</HostId></Error>"
     )
     return text.encode("utf-8", "replace")
+
+
+def error_headers(error: S3Error) -> list[tuple[str, str]]:
+    """Return the additional response headers for an error."""
+    headers = list(error.headers)
+    if error.status == 416:
+        size = dict(error.details).get("ActualObjectSize", "*")
+        headers.append(("Content-Range", f"bytes */{size}"))
+    return headers

@@ -36,12 +36,10 @@ from garage_lite.web.s3.protocol.xml import (
 )
 
 
-def xml_response(
-    root: str, content: str, *headers: tuple[str, str], status: int = 200
-) -> HttpResponse:
+def xml_response(root: str, content: str, *headers: tuple[str, str]) -> HttpResponse:
     """Return a response with an XML body."""
     return HttpResponse(
-        status, [("Content-Type", "application/xml"), *headers], document(root, content)
+        200, [("Content-Type", "application/xml"), *headers], document(root, content)
     )
 
 

@@ -211,9 +211,7 @@ async def test_a_website_honours_deny_private_and_the_block(w):
     await w.set_ownership("ObjectWriter")
     await w.call("PUT", "/bucket/hidden", body=b"x", headers={"x-amz-acl": "private"})
     await w.set_policy(deny("*", "s3:GetObject", "/b/*"))
-    context = SiteContext(
-        w.names, w.context.objects, w.clock, w.context.entropy, has_layout=lambda: True
-    )
+    context = SiteContext(w.names, w.context.objects, w.clock, has_layout=lambda: True)
     site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):

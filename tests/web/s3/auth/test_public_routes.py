@@ -95,9 +95,7 @@ async def visit(w):
     await w.call("PUT", "/bucket", "website=", body=body)
     for key in ("open/i", "closed/i", "closed/folder/i"):
         await w.call("PUT", f"/bucket/{key}", body=b"x", headers=TAGGED if "closed" in key else {})
-    context = SiteContext(
-        w.names, w.context.objects, w.clock, w.context.entropy, has_layout=lambda: True
-    )
+    context = SiteContext(w.names, w.context.objects, w.clock, has_layout=lambda: True)
     site = await listen(SiteService(context), ["127.0.0.1:0"])
 
     async def status(path):
