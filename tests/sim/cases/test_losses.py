@@ -109,7 +109,9 @@ def test_new_metadata_beside_old_blocks_is_a_loss(has_marks: bool, has_packs: bo
             cluster.empty(0)
             sim.is_on_trial = True
             await cluster.start()
-        await sim.run(lambda node: node.storage.blocks.store.files.put(*block(), **AS_IS))
+        await sim.run(
+            lambda node: node.storage.blocks.store.files.put_batch([block()], compress=False)
+        )
         await sim.stop()
         if not has_marks:
             as_if_by_the_release(sim.files)
@@ -124,9 +126,6 @@ def test_new_metadata_beside_old_blocks_is_a_loss(has_marks: bool, has_packs: bo
         return blake3(content(0, KIB)).digest(), [content(0, KIB)]
 
     simulate(test)
-
-
-AS_IS = {"compress": False, "verify": True}
 
 
 @pytest.mark.parametrize("power", [False, True])
