@@ -92,9 +92,14 @@ def test_the_owner_keeps_control_of_full_disks(tmp_path, count, with_content):
 
 
 def test_a_disk_that_the_last_release_filled_recovers(tmp_path):
-    """That release let delete markers use up the space for deletions."""
-    with nodes_on_small_disks(tmp_path, 1, extract_release("ee5fa55e", tmp_path)) as cluster:
+    """That release let delete markers use up the space for deletions.
+
+    Revoking the key needs no free space. Removing its markers may, as the manual's limits say.
+    """
+    tree = extract_release("ee5fa55e", tmp_path)
+    with nodes_on_small_disks(tmp_path, 1, tree, mib=94) as cluster:
         (node,), key = cluster.nodes, prepare(cluster)
+        (other := node.directory / "another program's file").write_bytes(bytes(16 * MIB))
         with client(node, key) as thief:
             thief.fill(with_content=True)
         restart(cluster)
@@ -103,6 +108,7 @@ def test_a_disk_that_the_last_release_filled_recovers(tmp_path):
         node.tree = ROOT
         restart(cluster)
         take_control(node, key)
+        other.unlink()
         free_the_space(cluster)
 
 
