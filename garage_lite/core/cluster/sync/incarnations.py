@@ -203,9 +203,9 @@ class PeerIncarnations:
         if lost and node not in self._aware:
             why = "it was offline for too long" if missed else OUT_OF_DATE
             stale = missed or store == self._store.position[0]
-            # Every peer reports the same loss when it first connects. Tombstones, however, may have
-            # been collected since the recovery began.
-            predates_startup = not missed and node not in self._checked
+            # Every peer reports the same loss when it first connects, and again in a hello that
+            # crosses the confirmation. Tombstones, however, may have been collected since.
+            predates_startup = not missed and (node not in self._checked or not stale)
             if not (predates_startup and self._recovering.covers_earlier_loss(stale=stale)):
                 await self._recovering.begin(
                     f"{why}, according to node {node.hex()[:16]}", stale=stale

@@ -79,6 +79,7 @@ class RecoveryTracker:
         self._connected = connected
         self.unresponsive: set[NodeId] = set()
         """The connected peers whose hello request failed."""
+        self.on_begin: Callable[[], None] = lambda: None
         self.on_end: Callable[[str, bool], Awaitable[None]] = _ignore_end
         """Called with the reason when a recovery ends, and with whether the peers have restored
         every acknowledged row."""
@@ -223,6 +224,7 @@ class RecoveryTracker:
             self._began_as_stale |= stale
             self._intact.clear()
             self._partial.clear()
+            self.on_begin()
             await self._persist(self._progress)
 
     async def merged(

@@ -2,8 +2,8 @@
 
 Each round requests the digests of all shared shards from every connected peer, and exchanges rows
 for the shards that differ. A round runs every ROUND_SECONDS, and immediately when the layout
-changes or a peer reconnects. Rounds repeat sooner while a layout transition waits for this node's
-rows or this node is recovering.
+changes, a peer reconnects or a recovery begins. Rounds repeat sooner while a layout transition
+waits for this node's rows or this node is recovering.
 
 When every shard is on a write quorum of its newest replicas, the worker reports that to the layout.
 The rows of shards that this node no longer owns are dropped and never pushed again.
@@ -132,6 +132,7 @@ class AntiEntropyWorker:
         self._behind_until_us = 0.0
         sync.layout.on_change(self._on_layout_change)
         sync.peers.on_met(self._on_peer_connected)
+        sync.recovering.on_begin = self._wake.set
 
     # --- triggers and status
 

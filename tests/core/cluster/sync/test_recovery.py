@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.cluster.sync.incarnations import HELLO
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.errors import DamagedRow, Fenced, Recovering
 from garage_lite.core.ids import DataId
@@ -233,6 +234,37 @@ def test_rows_that_only_a_restored_node_has_stay_where_no_other_is_whole() -> No
             await settle(w)
             assert version("k", 1)[0].key in w.rows(0)
             assert await w[0].versions(PREFIX)
+
+    run(main())
+
+
+def test_a_recovery_that_begins_between_two_rounds_does_not_wait_for_the_next():
+    async def main():
+        async with Syncing(3) as w:
+            await settle(w)
+            workers = asyncio.create_task(w.rounds(seconds=40))
+            await asyncio.sleep(10)
+            await w.sync[2].recovering.begin("a test", stale=False)
+            await workers
+            assert not recovering(w, 2)
+
+    run(main())
+
+
+def test_a_late_report_of_a_lost_store_does_not_begin_a_second_recovery():
+    """A peer's hello can cross the message that confirms the loss."""
+
+    async def main():
+        async with Syncing(3) as w:
+            await settle(w)
+            lost = [*w.members[2].store.position, False]
+            await w.stop(2)
+            await w.start(2, SimFiles())
+            await w.members[2].layout.merge(w.members[0].layout.history)
+            await settle(w)
+            assert w.sync[2].recovering.round == 1 and not recovering(w, 2)
+            await w.answer(0, 2, HELLO, [*w.members[0].store.position, False, lost])
+            assert not recovering(w, 2)
 
     run(main())
 
