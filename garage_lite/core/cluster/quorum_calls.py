@@ -162,6 +162,7 @@ class QuorumCalls:
         size: int,
         counts: Callable[[Any], bool] = lambda response: True,
         known: Mapping[NodeId, Any] | None = None,
+        include_local: bool = False,
     ) -> QuorumRound:
         """Send a request to every node of the sets, to the local node last.
 
@@ -170,7 +171,7 @@ class QuorumCalls:
         nodes, because the caller has a fallback.
 
         `size` is the message size in bytes. `known` holds responses that the caller already has;
-        those nodes are not contacted.
+        those nodes are not contacted. `include_local` also waits for this node's own replica.
         """
         quorum_round = QuorumRound(sets, counts)
         for node, response in (known or {}).items():
@@ -187,6 +188,8 @@ class QuorumCalls:
             if quorum_round.verdict() is QuorumResult.WAIT and quorum_round.quorum_responded():
                 late = [node for node, task in tasks.items() if not task.done()]
                 await waiting.decided(max(self._hedge_delay(late), FALLBACK_SECONDS_MIN))
+            if include_local and (local := tasks.get(self._cluster.node)):
+                await asyncio.wait([local], timeout=DEADLINE_SECONDS)
         finally:
             for node, task in tasks.items():
                 if not task.done():

@@ -42,6 +42,7 @@ class Lookup:
 
     def __init__(self, history: LayoutHistory, mode: Consistency) -> None:
         self._mode = mode
+        self.quorums_overlap = mode is Consistency.CONSISTENT
         ready = [version for version in history.active if version.ready]
         self._active = [_unpacked(version) for version in ready]
         self._retired = [_unpacked(version) for version in history.retired]

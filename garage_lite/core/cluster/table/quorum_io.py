@@ -147,7 +147,9 @@ class QuorumRows:
             else:
                 await self._write_at(node, payload)
 
-        outcome = await self._calls.write(sets, send, size)
+        # A read of one replica asks this node first, so that node must see its own writes.
+        local = not lookup.quorums_overlap
+        outcome = await self._calls.write(sets, send, size, include_local=local)
         if outcome.verdict() is not QuorumResult.DONE:
             _fail(outcome)
 

@@ -447,6 +447,16 @@ async def test_the_weaker_modes_do_with_one_node(
         assert outcomes == [reads, writes]
 
 
+@pytest.mark.parametrize("mode", [Consistency.DEGRADED, Consistency.DANGEROUS])
+@simulated
+async def test_a_node_with_a_slow_disk_reads_its_own_writes_in_the_weaker_modes(mode):
+    async with Replicas(3, mode=mode) as w:
+        row, upload = upload_row(BUCKET, KEY, ident(1)), Upload(UploadState.OPEN, 1, "GK").encode()
+        w.members[0].delay_disk(3)
+        await w[0].write([Update(row, upload)], new=False)
+        assert await w[0].get(row) == upload
+
+
 @simulated
 async def test_between_two_layouts_a_write_needs_both_quorums() -> None:
     async with Replicas(6, copies=3, holding=3) as w:
