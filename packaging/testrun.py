@@ -130,7 +130,6 @@ def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
     with _stage("Python environment"):
         environment.ensure_venv(for_tests=True)
     if long_parts:
-        _install(long_parts)
         return _run_long_tier(long_parts, pytest_arguments)
     with _checking_source():
         _install(named_tiers(pytest_arguments) or [tiers.STANDARD])
@@ -256,11 +255,12 @@ def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int
         (TIMES / f"{run}.tsv").unlink(missing_ok=True)
     failed, closing_line = [], ""
     with contextlib.ExitStack() as cleanup:
-        early = {
-            run: cleanup.enter_context(_running(commands[run]))
-            for run in ("background", "beside-build")
-            if run in commands
-        }
+        early = {}
+        if "background" in commands:  # needs no programs, so it also runs beside the installation
+            early["background"] = cleanup.enter_context(_running(commands["background"]))
+        _install(parts)
+        if "beside-build" in commands:
+            early["beside-build"] = cleanup.enter_context(_running(commands["beside-build"]))
         if early:
             environment.say("some tests are already running; their output comes when they end")
         if "packages" in parts:
