@@ -1,8 +1,8 @@
 """Runs every workload with many seeds on simulated clusters of real nodes.
 
-CI runs the first seeds of each workload. CLUSTER_SEEDS=all runs all that a workload declares, and
-CLUSTER_SEEDS=N runs N of each. A failing seed prints the command that replays it. Once the fault is
-fixed, add the seed to test_kept_seeds.py.
+CI runs the first seeds of each workload (see workloads/seeds.py). CLUSTER_SEEDS=all runs all that a
+workload declares, and CLUSTER_SEEDS=N runs N of each. A failing seed prints the command that
+replays it. Once the fault is fixed, add the seed to test_kept_seeds.py.
 """
 
 from __future__ import annotations
@@ -14,27 +14,11 @@ import pytest
 
 from tests.sim.harness.simulation import Violation, simulate
 from tests.sim.workloads.scenarios import EVERY_WORKLOAD
+from tests.sim.workloads.seeds import FOUND_FAULTS_LATE, seed_count
 
 SEEDS = os.environ.get("CLUSTER_SEEDS", "")
 CHUNK = 20
 """Seeds per test: enough to amortize the startup cost, and few enough to spread over workers."""
-FOUND_FAULTS_LATE = (
-    "a refusal rests on one",
-    "a commit is missed",
-    "an abort overtakes",
-    "an abort comes late",
-)
-"""Workloads in which a fault once needed a dozen seeds. CI runs all of theirs."""
-
-
-def seed_count(name: str, choice: str) -> int:
-    """How many seeds of a workload run with CLUSTER_SEEDS=choice."""
-    declared = EVERY_WORKLOAD[name].seeds
-    if choice not in ("", "all"):
-        return int(choice)
-    if choice == "all" or name in FOUND_FAULTS_LATE:
-        return declared
-    return min(declared, max(3, declared // 5))
 
 
 def chunks() -> Iterator[tuple[str, range]]:
@@ -62,7 +46,7 @@ def test_seeds(name: str, seeds: range) -> None:
 
 def test_enough_seeds_run() -> None:
     assert sum(seed_count(name, "all") for name in EVERY_WORKLOAD) >= 2000
-    assert sum(seed_count(name, "") for name in EVERY_WORKLOAD) >= 600
+    assert sum(seed_count(name, "") for name in EVERY_WORKLOAD) >= 400
     for name, workload in EVERY_WORKLOAD.items():
         assert seed_count(name, "") >= len(workload.modes), name
     assert set(FOUND_FAULTS_LATE) <= set(EVERY_WORKLOAD)

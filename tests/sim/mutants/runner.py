@@ -18,7 +18,7 @@ import json
 import logging
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -28,6 +28,7 @@ import pytest
 from tests.sim.harness.loop import Stuck
 from tests.sim.harness.simulation import Violation, simulate
 from tests.sim.workloads.scenarios import EVERY_WORKLOAD
+from tests.sim.workloads.seeds import seed_count
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -62,8 +63,19 @@ def known() -> dict[str, Place]:
     return {name: Place(*place) for name, place in json.loads(CAUGHT.read_text()).items()}
 
 
-def find_violation(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | None:
+def passing_in_ci() -> frozenset[Place]:
+    """Return the places that tests/sim/test_cluster.py runs without a mutant."""
+    return frozenset(
+        Place(name, seed) for name in EVERY_WORKLOAD for seed in range(seed_count(name))
+    )
+
+
+def find_violation(
+    mutant: Mutant, places: Iterable[Place], seconds: float, passing: Container[Place] = ()
+) -> Caught | None:
     """Run places until one has a violation that it does not have without the mutant.
+
+    Places in `passing` are known to have no violation, so they do not run again without the mutant.
 
     Return None if the mutant survives all places, or for `seconds` of CPU time. Raises TypeError,
     AttributeError or NameError if the patch no longer fits the code.
@@ -73,7 +85,9 @@ def find_violation(mutant: Mutant, places: Iterable[Place], seconds: float) -> C
         with pytest.MonkeyPatch.context() as patching:
             mutant.patch(patching)
             error = _failure(place)
-        if isinstance(error, Violation | Stuck) and _passes_unpatched(place):
+        # `passing` says nothing about Stuck, because TURNS_MAX is lower here.
+        is_known = isinstance(error, Violation) and place in passing
+        if is_known or (isinstance(error, Violation | Stuck) and _passes_unpatched(place)):
             return Caught(place, f"{type(error).__name__}: {error}".splitlines()[0])
         if time.process_time() > until:
             break

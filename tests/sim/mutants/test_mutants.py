@@ -1,7 +1,7 @@
 """Tests that the simulator catches each mutant, trying the run that caught it before first.
 
 After the product has changed, `python -m tests.sim.mutants.runner --save` finds and records new
-runs.
+runs. A run that tests/sim/test_cluster.py checks is not repeated here without the mutant.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ import pytest
 from garage_lite.core.cluster.sync.digests import RowDigests
 from tests.sim.mutants.mutations import MUTANTS
 from tests.sim.mutants.patches import setting
-from tests.sim.mutants.runner import Mutant, Place, everywhere, find_violation, known
+from tests.sim.mutants.runner import Mutant, Place, everywhere, find_violation, known, passing_in_ci
 
 SECONDS = 120.0
 CAUGHT = known()
+PASSING = passing_in_ci()
 
 
 @pytest.mark.timeout(600)
@@ -24,7 +25,7 @@ CAUGHT = known()
 def test_a_mutant_is_caught(mutant: Mutant) -> None:
     first = [CAUGHT[mutant.name]] if mutant.name in CAUGHT else []
     places = itertools.chain(first, everywhere(mutant))
-    assert find_violation(mutant, places, SECONDS) is not None, "it survived"
+    assert find_violation(mutant, places, SECONDS, PASSING) is not None, "it survived"
 
 
 def test_every_mutant_has_a_name_of_its_own() -> None:
