@@ -16,7 +16,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster
-from tests.sim.harness.loop import SimLoop
+from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions
 
 T = TypeVar("T")
@@ -27,6 +27,7 @@ VERSIONED = Bucket(BucketId(bytes(32)), 0, versioning=Lww(1, int(Versioning.ENAB
 ABSENT = WriteCondition(if_none_match="*")
 
 
+@collecting_afterwards()
 def run_on(test: Callable[[Cluster], Coroutine[Any, Any, None]], *, seed: int = 7) -> None:
     loop = SimLoop(seed)
 

@@ -88,8 +88,10 @@ def test_a_drain() -> None:
             await cluster.change_layout(0, [0, 1, 3])
             await cluster.until(lambda: queue_of(new).failed >= COUNT, 900)
             new.files.fail_if(None)
-            await cluster.until(lambda: not block_bytes(old) and bool(block_bytes(new)), 1800)
-            await cluster.until(lambda: len(stored_blocks(new)) == COUNT, 1800)
+            await cluster.until(
+                lambda: not block_bytes(old) and bool(block_bytes(new)), 1800, pause=1
+            )
+            await cluster.until(lambda: len(stored_blocks(new)) == COUNT, 1800, pause=1)
 
     run_on(test)
 

@@ -15,6 +15,7 @@ from tests.sim.cases.losses import (
 )
 from tests.sim.harness.blocks import packs
 from tests.sim.harness.cluster import Cluster
+from tests.sim.harness.loop import fast_forward
 
 
 def test_small_packs_are_merged_only_after_the_loss_is_accepted() -> None:
@@ -28,7 +29,7 @@ def test_small_packs_are_merged_only_after_the_loss_is_accepted() -> None:
         await put_all(sim, range(3, 4), 3500)
         before = packs(sim.files).keys()
         await go_back(sim, saved)
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         assert len(before) == 4 and packs(sim.files).keys() == before
         await accept(sim)
         await asyncio.sleep(30)

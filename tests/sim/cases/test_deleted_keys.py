@@ -29,7 +29,7 @@ from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster
-from tests.sim.harness.loop import SimLoop
+from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions, SimNetwork
 
 DELETED = 6000
@@ -63,6 +63,7 @@ def cost(monkeypatch: pytest.MonkeyPatch) -> Cost:
     return counted
 
 
+@collecting_afterwards()
 def run_on(test: Callable[[Cluster], Awaitable[None]], nodes: int, gateways: int = 0) -> None:
     loop = SimLoop(1)
 

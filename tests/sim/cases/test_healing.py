@@ -69,7 +69,7 @@ def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) 
             await at(cluster, number, lambda n: n.workers.variables.set(RESYNC_BANDWIDTH, "5K"))
         await at(cluster, 2, lambda n: n.workers.variables.set(RESYNC_WORKER_COUNT, workers))
         queue = await missed(cluster, 40, 15_000)
-        await cluster.until(lambda: len(stored_blocks(cluster.nodes[2])) == 40, 600)
+        await cluster.until(lambda: len(stored_blocks(cluster.nodes[2])) == 40, 600, pause=1)
         assert queue.received > 30 and not queue.failed
 
     run_on(test)
@@ -103,7 +103,7 @@ def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> N
         await cluster.until(lambda: queue_of(old).durations.count() >= 10, 600)
         assert (len(stored_blocks(old)), len(stored_blocks(new))) == (10, 0)
         rows.let_go()
-        await cluster.until(lambda: not block_bytes(old), 900)
+        await cluster.until(lambda: not block_bytes(old), 900, pause=1)
         assert len(stored_blocks(new)) == 10
 
     run_on(test)
@@ -126,7 +126,7 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
                 await hurt.start()
                 await hurt.stop()
         await hurt.start()
-        await cluster.until(lambda: len(stored_blocks(hurt)) == 10, 900)
+        await cluster.until(lambda: len(stored_blocks(hurt)) == 10, 900, pause=1)
         await asyncio.sleep(10)
         await hurt.stop()
         await hurt.start()

@@ -17,7 +17,7 @@ from garage_lite.node import Node
 from tests.core.store.world import Bytes, pattern
 from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied
-from tests.sim.harness.loop import SimLoop, run
+from tests.sim.harness.loop import SimLoop, fast_forward, run
 
 BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
 KEY = b"key"
@@ -36,7 +36,7 @@ async def read_slowly(node: Node, seconds: float) -> bytes:
     pieces = []
     async for piece in stream:
         pieces.append(piece)
-        await asyncio.sleep(seconds * BLOCK / len(CONTENT))
+        await fast_forward(seconds * BLOCK / len(CONTENT))
     return b"".join(pieces)
 
 
@@ -79,7 +79,7 @@ def test_a_reader_that_is_gone_keeps_nothing_for_long() -> None:
             await reading
         assert stored_blocks(cluster.nodes[0])
         await cluster.nodes[0].run(lambda node: put(node, b"new"))
-        await asyncio.sleep(LEASE_SECONDS + 3 * BLOCK_DELETE_DELAY_MS / 1000)
+        await fast_forward(LEASE_SECONDS + 3 * BLOCK_DELETE_DELAY_MS / 1000)
         for node in cluster.nodes[:3]:
             assert not block_bytes(node)
             await node.stop()

@@ -40,6 +40,7 @@ from tests.sim.harness.blocks import DATA, packs, stored_blocks
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.disk import PAGE_BYTES
 from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import fast_forward
 
 OLDER, MISSING = LossKind.OLDER_METADATA, LossKind.MISSING_BLOCKS
 
@@ -192,7 +193,7 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
         await sim.run(lambda _: workers.scrub.command("start"))
         repair = BlockCountRepair(workers.store, workers.resync)
         await on(sim, lambda _: workers.runner.add(repair))
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         assert repair.counted
         await go_back(sim, newest)
         assert [await get(sim, n) for n in range(6)] == [content(n, BLOCK) for n in range(6)]
@@ -200,7 +201,7 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
         await go_back(sim, saved)
         await accept(sim)
         await restart(sim)
-        await cluster.until(lambda: len(stored_blocks(sim)) == 2, 11 * 60)
+        await cluster.until(lambda: len(stored_blocks(sim)) == 2, 11 * 60, pause=1)
         assert await get(sim, 1) == content(1, BLOCK)
 
     simulate(test)
@@ -217,7 +218,7 @@ def test_a_deletion_keeps_blocks_that_newer_metadata_needs() -> None:
         put_back(sim.files, saved)
         await start(sim)
         await delete(sim, 0)
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         assert running(sim).workers.losses.tracker.kept == (1, BLOCK)
         await go_back(sim, newest)
         assert await get(sim, 0) == content(0, BLOCK)
@@ -254,7 +255,7 @@ def test_holes_are_missing_blocks(size: int) -> None:
         await restart(sim)
         saved = await snapshot(sim)
         await delete(sim, 2)
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         await sim.stop()
         put_back(sim.files, saved)
         await sim.start()
@@ -315,7 +316,7 @@ def test_only_further_blocks_are_a_loss_after_acceptance() -> None:
         await start(sim)
         await accept(sim)
         await restart(sim)
-        await asyncio.sleep(300)
+        await fast_forward(300)
         assert not kinds(sim)
         await sim.stop()
         file = sim.files.open(next(iter(packs(sim.files))), OpenMode.UPDATE)
@@ -387,7 +388,7 @@ def test_what_the_peers_restore_is_no_loss(harm: str) -> None:
         await start(sim, 60)
         assert [loss.is_final for loss in running(sim).losses.open] == [False]
         await start(third)
-        await cluster.until(lambda: not kinds(sim), 300)
+        await cluster.until(lambda: not kinds(sim), 300, pause=1)
         assert running(sim).workers.losses.tracker.last_recovery is not None
         await restart(sim)
         assert not kinds(sim)
@@ -406,7 +407,7 @@ def test_a_loss_on_two_of_three_copies_stays() -> None:
             put_back(sim.files, older)
         for sim in cluster.nodes:
             await sim.start()
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         final = [sim for sim in (first, second) if kinds(sim) == {OLDER}]
         assert final and all(len(stored_blocks(sim)) == 4 for sim in final)
 
@@ -425,7 +426,7 @@ def test_acceptance_keeps_the_blocks_of_objects_whose_rows_are_on_another_node()
         await asyncio.sleep(60)
         assert [loss.is_final for loss in running(sim).losses.open] == [True]
         await accept(sim)
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         assert [await get(sim, n) for n in range(4)] == [content(n, 4 * BLOCK) for n in range(4)]
 
     simulate(test, nodes=2, copies=1)
@@ -445,7 +446,7 @@ def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
         assert not kinds(sim), "the nodes that are down may have it"
         for each in cluster.nodes[1:]:
             await start(each)
-        await asyncio.sleep(300)
+        await fast_forward(300)
         assert named(sim) == ({5} if copies_lost == 3 else set())
         recovery = running(sim).workers.losses.tracker.last_recovery
         assert (recovery and recovery[1]) == (None if copies_lost == 3 else "missing blocks: 1")
@@ -510,7 +511,7 @@ def test_accepted_damage_is_known_after_a_restart(restarts_first: bool) -> None:
         await sim.start()
         assert running(sim).metadata.sstable_damage and not kinds(sim)
         await delete(sim, 100)
-        await asyncio.sleep(PAST_DELAYS)
+        await fast_forward(PAST_DELAYS)
         assert len(stored_blocks(sim)) == 1
 
     simulate(test)

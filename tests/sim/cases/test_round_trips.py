@@ -31,7 +31,7 @@ from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
-from tests.sim.harness.loop import SimLoop
+from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions
 
 T = TypeVar("T")
@@ -262,6 +262,7 @@ def test_no_round_trip_is_lost_between_parts() -> None:
     assert costs["parts"] <= costs["run"] + 1
 
 
+@collecting_afterwards()
 def played(scene: Callable[[SimLoop], Awaitable[dict[str, float]]]) -> dict[str, float]:
     loop = SimLoop(7)
     asyncio.set_event_loop(loop)

@@ -25,6 +25,7 @@ from tests.sim.cases.limited_space import (
 from tests.sim.cases.scripted import ABSENT, BUCKET
 from tests.sim.harness.blocks import block_bytes, stored_blocks, wasted_space
 from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.loop import fast_forward
 
 
 def used(sim: SimNode) -> int:
@@ -65,7 +66,7 @@ def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: boo
         for number in numbers:
             if number % 3:
                 await delete(sim, number)
-        await asyncio.sleep(15 * MINUTE)
+        await fast_forward(15 * MINUTE)
         assert sim.running is not None
         assert len(stored_blocks(sim)) == len(numbers[::3])
         assert not wasted_space(sim.running.metadata, sim.files, cluster.pack_bytes, padding=0)
@@ -125,7 +126,7 @@ def test_one_node_of_three_at_its_limit_stops_no_write_and_catches_up_later() ->
         assert block_bytes(full) <= LIMIT
         assert await get(full, 11) == content(11, 4 * BLOCK)
         await limit(full, None)
-        await cluster.until(lambda: len(stored_blocks(full)) == 48, 20 * MINUTE)
+        await cluster.until(lambda: len(stored_blocks(full)) == 48, 20 * MINUTE, pause=1)
 
     simulate(test)
 
@@ -200,7 +201,7 @@ def test_a_node_that_cannot_report_its_reads_keeps_the_usual_delay() -> None:
         await delete(full, 0)
         assert await reading == content(0, 10 * BLOCK)
         assert len(stored_blocks(full)) == 10
-        await cluster.until(lambda: not block_bytes(full), 5 * MINUTE)
+        await cluster.until(lambda: not block_bytes(full), 5 * MINUTE, pause=1)
 
     simulate(test)
 

@@ -30,7 +30,7 @@ from garage_lite.core.table.version_history import decode_versions
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster, NodeDied
-from tests.sim.harness.loop import SimLoop, run
+from tests.sim.harness.loop import SimLoop, fast_forward, run
 from tests.sim.harness.network import LinkConditions
 from tests.sim.workloads.directed import met
 from tests.sim.workloads.versioning import (
@@ -127,7 +127,7 @@ def test_what_was_there_when_versioning_was_enabled_stays(verb: Verb, nodes: int
         newest, oldest = await scene.versions(nodes - 1)
         assert newest.version_id != NULL_VERSION_ID
         assert oldest.version_id == NULL_VERSION_ID
-        await asyncio.sleep(AGES)
+        await fast_forward(AGES)
         for number in range(nodes):
             assert await scene.versions(number) == [newest, oldest]
             assert await scene.read(number, NULL_VERSION_ID) == bytes(50_001)
@@ -145,7 +145,7 @@ def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> 
         await scene.at(0, lambda node: verb(node, scene.before))
         newest, oldest = await scene.versions(1)
         assert (newest.null, oldest.null) == (False, True)
-        await asyncio.sleep(AGES)
+        await fast_forward(AGES)
         for number in range(3):
             assert [v.timestamp for v in await scene.versions(number)] == [
                 newest.timestamp,
@@ -216,7 +216,7 @@ def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -
         await asyncio.sleep(3)
         cluster.thaw()
         await asyncio.gather(*clients)
-        await asyncio.sleep(AGES)
+        await fast_forward(AGES)
         assert busy.kept and at_change[-1].null
         for number in range(3):
             alive = await scene.versions(number)
@@ -333,7 +333,7 @@ def test_a_conditional_write_that_meets_the_change_takes_effect_once(
         resume.set()
         hold.let_go()
         await writing
-        await asyncio.sleep(AGES)
+        await fast_forward(AGES)
         for number in range(3):
             alive = [one for one in await scene.versions(number) if not one.is_tombstone]
             if is_accepted:  # The write preceded the change.

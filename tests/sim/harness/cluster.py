@@ -316,9 +316,12 @@ class Cluster:
             for node in self.up()
         )
 
-    async def until(self, holds: Callable[[], bool], seconds: float = START_SECONDS) -> None:
-        """Wait until `holds()` is true. Raises TimeoutError after `seconds`."""
-        await until_async(holds, seconds, pause=0.05)
+    async def until(
+        self, holds: Callable[[], bool], seconds: float = START_SECONDS, *, pause: float = 0.05
+    ) -> None:
+        """Check `holds()` every `pause` seconds until it is true. Raises TimeoutError after
+        `seconds`."""
+        await until_async(holds, seconds, pause=pause)
 
     # --- fault injection
 

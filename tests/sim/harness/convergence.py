@@ -30,6 +30,7 @@ from garage_lite.node import Node
 from tests.core.table.recount import recount
 from tests.sim.harness.blocks import index_errors, single_files, wasted_space
 from tests.sim.harness.checkers import differing_rows, missing_blocks, orphan_blocks
+from tests.sim.harness.loop import fast_forward
 
 if TYPE_CHECKING:
     from tests.sim.harness.simulation import Run
@@ -61,7 +62,7 @@ async def at_rest(run: Run) -> None:
     for node in run.cluster.up():
         if node.was_killed:
             await node.run(_scrub)
-    await asyncio.sleep(SETTLE_SECONDS)
+    await fast_forward(SETTLE_SECONDS)
     run.wrong += budgets_given_back(run)
     run.wrong += unreclaimed(run)
     run.wrong += await _differences(run)

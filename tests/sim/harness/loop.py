@@ -31,6 +31,10 @@ T = TypeVar("T")
 TURNS_MAX: Final = 2_000_000
 """Limit on event loop iterations, ten times what the longest run needs."""
 CLOCK_RESOLUTION_SECONDS: Final = 1e-9
+JUMP_SECONDS: Final = 20.0
+"""How far `fast_forward` moves the clock at once."""
+QUIET_SECONDS: Final = 0.25
+"""If nothing is due within this time, no executor job runs and no message is on a healthy link."""
 
 
 class Stuck(RuntimeError):
@@ -115,12 +119,7 @@ class _Task(asyncio.Task[T]):
     Other tasks hash by address, so a set of them would be iterated in another order in each run.
     """
 
-    __slots__ = ("number",)
-
-    number: int
-
-    def __hash__(self) -> int:
-        return self.number
+    __slots__ = ("__hash__",)  # set to a built-in callable, which is cheaper than a method
 
 
 def _outcome(func: Callable[..., T], args: Any) -> tuple[T | None, Exception | None]:
@@ -137,6 +136,19 @@ def _deliver(future: asyncio.Future[Any], result: Any, error: Exception | None) 
         future.set_result(result)
     else:
         future.set_exception(error)
+
+
+@contextlib.contextmanager
+def _cheap_lookup_of(loop: SimLoop) -> Iterator[None]:
+    """Make asyncio find the running loop without the system call that Python 3.11 makes."""
+    events, lookup = asyncio.events, itertools.repeat(loop).__next__
+    public, private = events.get_running_loop, events._get_running_loop
+    asyncio.get_running_loop = events.get_running_loop = events._get_running_loop = lookup
+    try:
+        yield
+    finally:
+        asyncio.get_running_loop = events.get_running_loop = public
+        events._get_running_loop = private
 
 
 class SimLoop(asyncio.BaseEventLoop):
@@ -229,7 +241,7 @@ class SimLoop(asyncio.BaseEventLoop):
         context: contextvars.Context | None = None,
     ) -> asyncio.Task[T]:
         task: _Task[T] = _Task.__new__(_Task)
-        task.number = next(self._task_numbers)  # Task.__init__ already hashes the task
+        task.__hash__ = next(self._task_numbers).__index__  # Task.__init__ already hashes the task
         asyncio.Task.__init__(task, coro, loop=self, name=name or "simulated", context=context)
         return task
 
@@ -259,6 +271,12 @@ class SimLoop(asyncio.BaseEventLoop):
         self.call_later(self.random.uniform(1e-6, 5e-4), _deliver, future, result, error)
         del future, error  # the error refers to this frame, as it does in `ThreadPool`
 
+    def jump_if_quiet(self) -> None:
+        """Move the clock forward by JUMP_SECONDS, unless something is due within QUIET_SECONDS."""
+        near = self._now + QUIET_SECONDS
+        if not self._soon and all(one > near or one.cancelled() for one in self._timers):
+            self._now += JUMP_SECONDS
+
     def _process_events(self, event_list: list[Any]) -> None:
         pass
 
@@ -273,6 +291,10 @@ class SimLoop(asyncio.BaseEventLoop):
             self.create_task(agen.aclose())
 
     def _run_once(self) -> None:
+        with _cheap_lookup_of(self):
+            self._run_turns()
+
+    def _run_turns(self) -> None:
         """Run turns until the loop is stopped. A turn runs all that is due, in a random order."""
         timers, soon, halted = self._timers, self._soon, self.halted
         draw = self.random.random
@@ -342,6 +364,21 @@ class SimLoop(asyncio.BaseEventLoop):
         for process in self.halted:
             self.resume(process)
         self.halted.clear()
+
+
+async def fast_forward(seconds: float) -> None:
+    """Sleep through a long delay, such as that before a block is deleted, with less CPU time.
+
+    An idle node spends its time in workers that poll every few seconds. Here the clock jumps
+    whenever the cluster is quiet, as if all machines were suspended, so timers fire up to
+    JUMP_SECONDS late. At least the last JUMP_SECONDS pass normally, so that leases are renewed.
+    """
+    loop = _loop()
+    end = loop.time() + seconds
+    while loop.time() + 1 + 2 * JUMP_SECONDS < end:
+        await asyncio.sleep(loop.random.uniform(0.5, 1))
+        loop.jump_if_quiet()
+    await asyncio.sleep(end - loop.time())
 
 
 @contextlib.contextmanager

@@ -11,7 +11,11 @@ from dataclasses import replace
 
 import pytest
 
+from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
+from tests.sim.cases.scripted import get, put, run_on
 from tests.sim.harness import loop
+from tests.sim.harness.blocks import stored_blocks
+from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.history import printed
 from tests.sim.harness.simulation import Run, Violation, simulate
 from tests.sim.workloads.general import WORKLOADS
@@ -61,6 +65,22 @@ def test_a_set_of_tasks_has_the_same_order_in_every_run() -> None:
         return [await task for task in tasks]
 
     assert loop.run(order()) == loop.run(order())
+
+
+def test_delayed_deletions_happen_during_a_fast_forward() -> None:
+    """Otherwise, tests that blocks survive these delays would prove nothing."""
+
+    async def test(cluster: Cluster) -> None:
+        await put(cluster, 0, bytes(50_000))
+        await put(cluster, 0, b"new", None)
+        assert all(map(stored_blocks, cluster.nodes))
+        start, seconds = cluster.loop.time(), 2 * BLOCK_DELETE_DELAY_MS / 1000
+        await loop.fast_forward(seconds)
+        assert cluster.loop.time() - start == pytest.approx(seconds)
+        assert not any(map(stored_blocks, cluster.nodes))
+        assert await get(cluster, 1) == b"new"
+
+    run_on(test)
 
 
 def test_what_nobody_catches_is_a_fault() -> None:

@@ -27,6 +27,7 @@ from tests.sim.harness.checkers import both_ended
 from tests.sim.harness.clients import Client
 from tests.sim.harness.convergence import at_rest
 from tests.sim.harness.history import Outcome
+from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.directed import ask, holding, met, of_size, outsider, small
 from tests.sim.workloads.pairs import NODES, by_pairs, cut_links, forgetting, healed, small_and_late
@@ -284,7 +285,7 @@ async def a_replica_misses_an_upload(run: Run) -> None:
     await asyncio.sleep(60)  # The check for missing blocks after the start has ended by then.
     run.cluster.isolate([away])
     await run.client("writer", writer).put("key", big(run))
-    await asyncio.sleep(600)
+    await fast_forward(600)
     await healed(run)
 
 
