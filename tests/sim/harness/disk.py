@@ -15,6 +15,7 @@ from __future__ import annotations
 import copy
 import errno
 import random
+import zlib
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -107,6 +108,8 @@ class Disk:
         self.root = Directory()
         self.inodes: dict[int, Inode] = {}
         self._next = 1
+        self._named: list[Inode] | None = None
+        """The files that have a name, or None if a name has changed since they were listed."""
 
     # --- lookups
 
@@ -148,6 +151,15 @@ class Disk:
                 found.update(self.paths(f"{prefix}/{name}", node))
         return found
 
+    def used_bytes(self) -> int:
+        if self._named is None:
+            self._named = list({inode.number: inode for inode in self.paths().values()}.values())
+        return sum([len(inode.content) - PAGE_BYTES * len(inode.holes) for inode in self._named])
+
+    def fingerprint(self) -> int:
+        """Return a hash of the directories and files that a process would find."""
+        return _fingerprint(self.root)
+
     # --- operations, which the caller has already validated
 
     def apply(self, operation: Operation) -> Any:
@@ -160,6 +172,7 @@ class Disk:
         self._next += 1
         self.inodes[inode.number] = inode
         parent.change({name: inode})
+        self._named = None
         return inode
 
     def do_make_directory(self, path: str) -> None:
@@ -205,6 +218,7 @@ class Disk:
     def do_rename(self, source: str, target: str) -> None:
         (old_parent, old), (new_parent, new) = self.place(source), self.place(target)
         node = old_parent.entries[old]
+        self._named = None
         if old_parent is new_parent:
             old_parent.change({old: None, new: node})
         else:
@@ -218,6 +232,7 @@ class Disk:
     def do_remove(self, path: str) -> None:
         parent, name = self.place(path)
         parent.change({name: None})
+        self._named = None
 
     def do_sync_directory(self, path: str) -> None:
         directory = self.directory(path)
@@ -282,6 +297,12 @@ class Disk:
                     made[node.number].holes = _still_holes(node.holes, content)
                 entries[name] = made[node.number]
         return Directory(entries, dict(entries))
+
+
+def _fingerprint(node: Inode | Directory) -> int:
+    if isinstance(node, Inode):
+        return hash((len(node.content), zlib.crc32(node.content), frozenset(node.holes)))
+    return hash(frozenset((name, _fingerprint(each)) for name, each in node.entries.items()))
 
 
 def _still_holes(holes: set[int], content: bytearray) -> set[int]:

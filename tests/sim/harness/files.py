@@ -55,7 +55,7 @@ class SimFile:
         self._check("read")
         if self._files.is_spoilt(self._inode, offset, length):
             raise OSError(errno.EIO, "a bad sector", self._path)
-        return bytes(self._inode.content[offset : offset + length])
+        return bytes(memoryview(self._inode.content)[offset : offset + length])
 
     def read_cached(self, offset: int, length: int) -> bytes | None:
         """Every other read finds its pages in the cache, so that both paths are used."""
@@ -231,7 +231,7 @@ class SimFiles:
         return self.disk.apply(operation)
 
     def used_bytes(self) -> int:
-        return sum(i.allocated for i in {i.number: i for i in self.disk.paths().values()}.values())
+        return self.disk.used_bytes()
 
     def grow(self, more: int, path: str) -> None:
         if more and self.capacity < 1 << 40 and self.used_bytes() + more > self.capacity:
