@@ -7,8 +7,11 @@ at any point must keep. The metadata store is the real one, on the same disk.
 from __future__ import annotations
 
 import asyncio
+import gc
 import itertools
+import os
 import random
+from collections import Counter
 from contextlib import asynccontextmanager, contextmanager
 
 from garage_lite.core.block.markers import MARKER_NAME
@@ -29,17 +32,21 @@ CONTENTS = [*(noise(seed, size) for seed, size in enumerate(SIZES)), b"compressi
 SMALL = [noise(100 + seed, 3900) for seed in range(16)]
 """Too small to cover a page, so only moving their neighbours frees their space."""
 ONE, TWO = ("data",), ("data", "more")
+CHANGES = ("write", "sync", "sync_directory", "truncate", "punch_hole", "remove")
+REPEATS = 1 if os.environ.get("HYPOTHESIS_PROFILE") == "deep" else 4
+"""Of the calls of one kind on one path, one in so many fails. Each of the `CHANGES` fails."""
 
 
 class World:
     """A disk, and operations that record what the store has acknowledged."""
 
-    def __init__(self, files=None, *, holes=True, boots=0):
+    def __init__(self, files=None, *, holes=True, boots=0, snapshots=True):
         self.files = files or SimFiles()
         self.files.has_holes &= holes
         self.refused = 0
         self.store = None
         self._boots = itertools.count(boots)
+        self._takes_snapshots = snapshots
 
     @asynccontextmanager
     async def running(self, names=ONE, *, packs=True):
@@ -64,6 +71,8 @@ class World:
             self.files.mark(("refused", None))
 
     def snapshot(self):
+        if not self._takes_snapshots:
+            return
         paths = self.files.disk.cut(None, 0).paths().items()
         saved = {path: bytes(inode.content) for path, inode in paths if path.startswith("/meta/")}
         self.files.mark(("snapshot", saved))
@@ -273,6 +282,10 @@ class Promises:
             elif kind in ("losing", "lost"):
                 self.snapshots, self.is_losing = [], kind == "losing"
 
+    def fingerprint(self):
+        """Differs between two points of one workload if `check` expects something else there."""
+        return frozenset(self.kept), self.names, len(self.snapshots), self.is_losing
+
 
 def replace_metadata(files, saved, names):
     """Install a snapshot. Without one, empty the markers, so that the node accepts its data."""
@@ -299,14 +312,20 @@ async def _assert_intact(store, contents):
         assert await store.get(named(content)) == content
 
 
+def _free_closed_stores():
+    """The collector is off during a run, and a closed store is a cycle that holds its disk."""
+    gc.collect(2 if gc.get_count()[2] >= 9 else 1)
+
+
 async def check(files, promises, metadata="same", boots=1000):
     """Restart with the "same" metadata, the "oldest" or "newest" snapshot, or "none"."""
+    _free_closed_stores()
     if metadata == "none" or promises.is_losing:
         replace_metadata(files, {}, promises.names)
     elif metadata != "same" and promises.snapshots:
         snapshot = promises.snapshots[0 if metadata == "oldest" else -1]
         replace_metadata(files, snapshot, promises.names)
-    async with World(files, boots=boots).running(promises.names) as store:
+    async with World(files, boots=boots, snapshots=False).running(promises.names) as store:
         rows = store.index._replica.durable
         await _assert_intact(store, promises.kept)
         if metadata in ("same", "none"):  # a snapshot also lists the blocks that were deleted since
@@ -329,7 +348,7 @@ async def check_after_a_kill(files, promises):
     """Restart on the page cache, store every block again, and then cut the power."""
     if promises.is_losing:
         return
-    world = World(files, boots=2000)
+    world = World(files, boots=2000, snapshots=False)
     async with world.running(promises.names):
         await world.put(*promises.begun)
         assert not world.refused
@@ -339,21 +358,30 @@ async def check_after_a_kill(files, promises):
 
 
 async def check_power_cuts(workload, *, holes=True, variants=1):
-    """Check the states after each operation of a workload, and return their number."""
+    """Check the states after each operation of a workload, and return their number.
+
+    Many power cuts leave the same disk with the same promises. Those are checked once.
+    """
     world = World(holes=holes)
     await workload(world)
     assert not world.refused
     kinds, count = itertools.cycle(("newest", "none", "oldest", "same")), 0
+    checked = set()
     for crash in world.files.crashes(1, variants):
         if not any(kind == "putting" for kind, _ in crash.marks):
             continue
+        promises = Promises(crash.marks)
+        state = (crash.files.disk.fingerprint(), promises.fingerprint())
         for kind in dict.fromkeys(("same", next(kinds))):
+            count += 1
+            if (state, kind) in checked:
+                continue
+            checked.add((state, kind))
             try:
-                await check(crash.files.copy(), Promises(crash.marks), kind)
+                await check(crash.files.copy(), promises, kind)
             except Exception as error:
                 error.add_note(f"after {crash.kind}, with metadata: {kind}")
                 raise
-            count += 1
     return count
 
 
@@ -395,10 +423,13 @@ async def check_errors(workload, error, *, forever=False, only=None):
     noticed = 0
     for nth in itertools.count():
         asyncio.get_running_loop().random.seed(0)  # the same calls in the same order each time
-        world, calls = World(), itertools.count()
+        world, calls, made = World(snapshots=False), itertools.count(), Counter()
 
-        def fault(call, path, nth=nth, calls=calls):
+        def fault(call, path, nth=nth, calls=calls, made=made):
             if path.startswith("/meta") or (only and call not in only):
+                return 0
+            made[call, path] += 1
+            if call not in CHANGES and (made[call, path] - 1) % REPEATS and not forever:
                 return 0
             number = next(calls)
             return error if number == nth or (forever and number > nth) else 0

@@ -11,6 +11,7 @@ from garage_lite.core.table.schema import Removal
 from tests.core.blocks_on_disk import named
 from tests.core.disk.pack import crash_world
 from tests.core.disk.pack.crash_world import (
+    CHANGES,
     CONTENTS,
     TWO,
     WORKLOADS,
@@ -21,7 +22,6 @@ from tests.core.disk.pack.crash_world import (
 )
 from tests.sim.harness.loop import run
 
-CHANGES = ("write", "sync", "sync_directory", "truncate", "punch_hole", "remove")
 each_workload = pytest.mark.parametrize("workload", WORKLOADS, ids=lambda one: one.__name__)
 
 
