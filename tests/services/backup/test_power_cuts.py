@@ -1,6 +1,7 @@
 """Cuts the power after every write of a backup and of a restore."""
 
 import asyncio
+import os
 
 import pytest
 
@@ -13,13 +14,15 @@ from tests.sim.harness.loop import run
 
 OLD = {"kept": content(1, 1), "replaced": content(2, 1), "small": b"old"}
 NEW = {"kept": content(1, 1), "replaced": content(3), "small": b"new"}
+VARIANTS = 2 if os.environ.get("HYPOTHESIS_PROFILE") == "deep" else 1
+"""Random mixtures of the unsynced changes after each write, besides all lost and all kept."""
 
 
 def distinct_crashes(files, seed):
     """Yield a machine for each different disk that a power cut can leave, and whether it came after
     the last write."""
     seen = set()
-    for crash in files.crashes(seed, variants=2):
+    for crash in files.crashes(seed, VARIANTS):
         host, is_last = SimHost(crash.files, seed=2), crash.point == len(files.journal)
         state = hash((is_last, *sorted(host.contents().items())))
         if state not in seen:
@@ -52,9 +55,14 @@ def test_a_cut_backup_leaves_the_old_or_the_new_state(is_first):
             await node.back_up()
         return host
 
+    restored = {}
+
     async def check(host, is_last, kind):
+        backup = frozenset(host.contents("/usb").items())  # Many cuts differ only on the node.
         try:
-            found = await objects_in_backup(host)
+            if backup not in restored:
+                restored[backup] = await objects_in_backup(host)
+            found = restored[backup]
         except BackupFailed as error:
             assert is_first and not is_last, f"{kind}: {error}"
             found = None
