@@ -371,7 +371,7 @@ class _Client:
             await self.put("plain", key, 6000)
 
 
-async def _write(size: int, copies: int) -> Stored:
+async def _write(size: int, copies: int, rounds: tuple[int, int, int]) -> Stored:
     site = Site(size, seed=0, copies=copies)
     await site.start()
 
@@ -379,10 +379,10 @@ async def _write(size: int, copies: int) -> Stored:
         client = _Client(site, node)
         await client.create_buckets()
         async with client.uploading("plain", "parts"), client.uploading("vault", "x", sse_s3=True):
-            await client.add("a", 30)
+            await client.add("a", rounds[0])
             await client.put("plain", "slow", 10 * BLOCK_BYTES, slow=True)
         await client.replace_some()
-        await client.add("b", 12)
+        await client.add("b", rounds[1])
         unfinished = await client.begin_upload("uploads", "unfinished")
         await client.flush()
         backed_up = dict(client.objects)
@@ -392,7 +392,7 @@ async def _write(size: int, copies: int) -> Stored:
             assert site.first.backups.record.failure is None
         else:
             await node.storage.keyring.mark_saved([r.id for r in node.storage.keyring.records()])
-        await client.add("c", 4)
+        await client.add("c", rounds[2])
         return Stored(
             [machine.files for machine in site.nodes], client.objects, backed_up, unfinished
         )
@@ -404,13 +404,14 @@ async def _write(size: int, copies: int) -> Stored:
     return replace(stored, disks=[disk.crash(random.Random(0), 1.0) for disk in stored.disks])
 
 
-def stored_on(size: int, copies: int | None = None) -> Stored:
-    return _stored(size, copies or size)
+def stored_on(size: int, copies: int | None = None, *, few: bool = False) -> Stored:
+    """With `few` there is still every kind of object, but the files have far fewer pages."""
+    return _stored(size, copies or size, (4, 1, 1) if few else (30, 12, 4))
 
 
 @functools.cache
-def _stored(size: int, copies: int) -> Stored:
+def _stored(size: int, copies: int, rounds: tuple[int, int, int]) -> Stored:
     """Compaction is off meanwhile, so that lost rows can uncover older ones."""
     options = functools.partial(MetadataOptions, fan_in=100)
     with mock.patch("garage_lite.node.MetadataOptions", options):
-        return run(_write(size, copies))
+        return run(_write(size, copies, rounds))

@@ -4,8 +4,10 @@ The owner then does what the product advises, a scheduled backup runs, and the c
 delay. The remedy must never cost an object, the last complete backup must stay whole, and
 `troubles` may be silent only if every acknowledged object is readable.
 
-DAMAGE_SEEDS multiplies the number of places. With an odd seed the owner runs `doctor --repair`
-first, as the manual offers; with an even one only if the node asks for it.
+By default a single node gets each damage to each kind of file once, and a member of a cluster gets
+some of them. DAMAGE_SEEDS=1 runs the full sweep, and a higher value multiplies its places. With an
+odd seed the owner runs `doctor --repair` first, as the manual offers; with an even one only if the
+node asks for it.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from tests.services.backup.world import FOLDER
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
-SEEDS = int(os.environ.get("DAMAGE_SEEDS", "1"))
+SEEDS = int(os.environ.get("DAMAGE_SEEDS", "0"))
 FILES = {
     "wal": rf"{METALOG}/log-\w+",
     "sstable": rf"{METALOG}/segment-\w+",
@@ -57,13 +59,39 @@ DAMAGES = ("bit", "page", "truncation", "deletion")
 MORE_PLACES = {"wal": 2, "sstable": 2, "sstable-without-parity": 4, "pack": 2}
 """On a single node, where the place decides what is lost."""
 MAY_LOSE = {"wal", "sstable", "sstable-without-parity", "manifest-without-copy", "pack"}
+NEED_MANY_OBJECTS = {*MAY_LOSE, "parity"}
+"""For the other kinds the number of objects does not matter, so by default there are few."""
+IN_A_CLUSTER = {
+    "wal": ("page", "truncation"),
+    "sstable": ("bit", "deletion"),
+    "sstable-without-parity": ("page", "truncation"),
+    "parity": ("page",),
+    "manifest": ("truncation",),
+    "manifest-without-copy": ("bit", "deletion"),
+    "pack": ("bit", "deletion"),
+    "marker": ("deletion",),
+    "position": ("bit",),
+    "node-key": ("truncation",),
+    "cluster-keys": ("bit", "deletion"),
+    "losses": ("page",),
+}
+"""The damages that run by default on one of three nodes."""
+
+
+def places(size: int, kind: str, damage: str) -> int:
+    if size == 1:
+        return SEEDS * MORE_PLACES.get(kind, 1) or 1
+    if kind.startswith("backup"):
+        return 0
+    return SEEDS or int(damage in IN_A_CLUSTER[kind])
+
+
 CASES = [
     pytest.param(size, kind, damage, seed, id=f"{size}-{kind}-{damage}-{seed}")
     for size in (1, 3)
     for kind in FILES
-    if size == 1 or not kind.startswith("backup")
     for number, damage in enumerate(DAMAGES)
-    for seed in range(number, number + SEEDS * (MORE_PLACES.get(kind, 1) if size == 1 else 1))
+    for seed in range(number, number + places(size, kind, damage))
 ]
 
 
@@ -188,4 +216,5 @@ async def accept_and_go_on(site: Site, expected: set[Name]) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("size", "kind", "damage", "seed"), CASES)
 def test_the_remedy_costs_nothing(size: int, kind: str, damage: str, seed: int) -> None:
-    run(sweep(size, kind, damage, seed, stored_on(size)), seed)
+    stored = stored_on(size, few=not SEEDS and kind not in NEED_MANY_OBJECTS)
+    run(sweep(size, kind, damage, seed, stored), seed)
