@@ -44,11 +44,18 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_full_metadata.py",
         "tests/sim/cases/test_losses.py",
         "tests/sim/cases/test_dead_nodes.py",
+        "tests/sim/cases/test_space.py",
+        "tests/sim/cases/test_long_links.py",
+        "tests/sim/cases/test_long_reads.py",
+        "tests/sim/cases/test_completions.py",
+        "tests/sim/cases/test_power_cut.py",
+        "tests/core/cluster/block/test_layout_change.py",
     ),
     "simulated-disks": (
         "tests/durability/test_damage_sweep.py",
         "tests/services/backup/test_power_cuts.py",
         "tests/core/disk/pack/test_crashes.py",
+        "tests/core/disk/block/test_crashes.py",
     ),
     "cluster": (
         "tests/cluster",

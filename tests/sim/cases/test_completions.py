@@ -77,7 +77,6 @@ def test_of_two_completions_at_once_one_stands() -> None:
     at_each_moment(test)
 
 
-@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("absent", [False, True])
 def test_a_completion_that_nobody_finished_takes_no_part_that_was_replaced(absent: bool) -> None:
     """The completion's coordinator is isolated, and returns after the part that it names has been

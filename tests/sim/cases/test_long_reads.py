@@ -52,7 +52,6 @@ async def begun() -> Cluster:
     return cluster
 
 
-@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("reader", [1, 3])
 def test_what_is_overwritten_meanwhile_is_read_to_its_end(reader: int) -> None:
     async def main() -> None:

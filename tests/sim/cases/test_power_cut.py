@@ -194,9 +194,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
     return left
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("simulator")) for n in range(1, SEEDS))]
-)
+@pytest.mark.parametrize("seed", range(SEEDS))
 def test_power_cuts_lose_nothing_that_was_acknowledged(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

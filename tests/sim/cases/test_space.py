@@ -53,7 +53,6 @@ def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
     simulate(test, nodes)
 
 
-@pytest.mark.tier("simulator")
 @pytest.mark.parametrize("has_holes", [True, False])
 @pytest.mark.parametrize("size", [3500, 20_000])
 def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: bool) -> None:
@@ -286,7 +285,7 @@ def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -
     simulate(test, nodes)
 
 
-@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.tier("simulator"))])
+@pytest.mark.parametrize("nodes", [1, 3])
 def test_deleted_inline_objects_make_room(nodes: int) -> None:
     async def test(cluster: Cluster) -> None:
         first = cluster.nodes[0]

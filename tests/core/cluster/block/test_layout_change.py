@@ -71,7 +71,7 @@ def test_blocks_follow_the_layout_and_are_never_too_few(seed: int) -> None:
                 await settle_layout(w)
                 await asyncio.sleep(rng.choice([0, 1, 40]))
             await w.cluster.until(
-                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200
+                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200, pause=1
             )
             assert not watching.done(), watching.exception()
             watching.cancel()
@@ -115,7 +115,7 @@ def test_a_node_that_owned_blocks_for_a_moment_keeps_none() -> None:
             late.let_go()
             await settle_layout(w)
             await w.cluster.until(
-                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200
+                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200, pause=1
             )
 
     run(scenario())
@@ -140,7 +140,7 @@ def test_a_transient_disk_error_holds_back_no_block() -> None:
             for one in w.cluster.nodes:
                 one.files.fail_if(None)
             await w.cluster.until(
-                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200
+                lambda: all(w.holders(block) == owners(w, block) for block in blocks), 7200, pause=1
             )
 
     run(scenario())

@@ -23,7 +23,7 @@ from tests.core.cluster.block.block_cluster import (
 )
 from tests.core.cluster.block.uploads import A, put
 from tests.sim.harness.convergence import raw_rows
-from tests.sim.harness.loop import run
+from tests.sim.harness.loop import fast_forward, run
 
 LEASE_SECONDS = 300
 SETTLED_SECONDS = 800
@@ -66,7 +66,7 @@ def test_a_reference_that_nothing_leads_to_goes_with_its_block() -> None:
             await lose_page(w)
             await asyncio.sleep(LEASE_SECONDS - 10)
             assert w.facts(1, block).live
-            await asyncio.sleep(SETTLED_SECONDS)
+            await fast_forward(SETTLED_SECONDS)
             assert w.holders(block) == []
             assert checks(w) == 0
 
@@ -85,7 +85,7 @@ def test_a_reference_with_a_page_or_a_writer_stays(state: PendingState | None) -
             assert checks(w) == 1
             if state is not None:
                 await lose_page(w)
-            await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
+            await fast_forward(LEASE_SECONDS + SETTLED_SECONDS)
             assert w.holders(block) == [0, 1, 2]
             assert checks(w) == (0 if state is None else 1)
 
@@ -101,7 +101,7 @@ def test_a_page_that_only_others_have_counts() -> None:
             await w.quiet()
             key = page_row(BUCKET, data_id(1), end=len(A))
             await w.cluster.nodes[1].run(lambda node: node.metadata.commit([(key, None)]))
-            await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
+            await fast_forward(LEASE_SECONDS + SETTLED_SECONDS)
             assert w.holders(block) == [0, 1, 2]
 
     run(scenario())
@@ -122,7 +122,7 @@ def test_a_note_counts_where_its_reference_has_gone_to_other_nodes(has_page: boo
                 await w.node(owner).metadata.commit([(key, None) for key in notes])
             if not has_page:
                 await lose_page(w)
-            await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
+            await fast_forward(LEASE_SECONDS + SETTLED_SECONDS)
             assert w.holders(block) == (owners if has_page else [])
 
     run(scenario())

@@ -26,7 +26,7 @@ from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
 from tests.core.cluster.block.block_cluster import BUCKET, MIB, block_cluster, rows_of
 from tests.core.store.world import Bytes
-from tests.sim.harness.loop import run
+from tests.sim.harness.loop import fast_forward, run
 from tests.sim.harness.network import SimPeers
 
 A = noise(1, 100_000)
@@ -376,7 +376,7 @@ def test_a_reference_meets_a_deletion_and_is_kept_or_refused() -> None:
             if missing:
                 await w.put(1, A, 2)
             assert len(w.holders(block)) >= 2
-            await asyncio.sleep(650)
+            await fast_forward(650)
             assert w.holders(block) == [0, 1, 2]
             assert await w.get(2, block) == A
             return bool(missing)
@@ -413,7 +413,7 @@ def test_nothing_is_left_of_what_was_forgotten() -> None:
             blocks = [await w.put(n % 3, noise(n), n) for n in range(6)]
             for number, block in enumerate(blocks):
                 await w.forget((number + 1) % 3, block, number)
-            await asyncio.sleep(660)
+            await fast_forward(660)
             assert [w.holders(block) for block in blocks] == [[]] * 6
 
     run(scenario())
@@ -434,7 +434,7 @@ def test_a_file_stays_nowhere_where_a_failing_disk_took_its_reference() -> None:
             node.files.fail_if(None)
             node.kill(power=False)
             await node.start()
-            await asyncio.sleep(1000)
+            await fast_forward(1000)
             assert w.holders(block) == []
             assert pack not in node.files.paths()
 

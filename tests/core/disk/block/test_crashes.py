@@ -31,9 +31,7 @@ async def _every_state(seed: int) -> int:
     return states
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(n, marks=pytest.mark.tier("simulated-disks")) for n in SEEDS[1:])]
-)
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(seed: int) -> None:
     assert run(_every_state(seed), seed) >= STATES_MIN
 
@@ -86,7 +84,6 @@ def test_a_crashed_node_goes_on() -> None:
     assert run(_goes_on_after(5), 5) > 20
 
 
-@pytest.mark.tier("simulated-disks")
 @pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("forever", [False, True])
 def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> None:
