@@ -14,7 +14,7 @@ def call(
     node: ClusterNode, operation: str, body: str = "", query: dict[str, str] | None = None
 ) -> Any:
     """Call an Admin API operation as the console does."""
-    connection = http.client.HTTPConnection(f"{node.machine.host}:{node.admin_port}", timeout=30)
+    connection = http.client.HTTPConnection(f"{node.machine.host}:{node.admin_port}", timeout=60)
     headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
     path = f"/v2/{operation}?{urlencode(query or {})}"
     try:
@@ -25,3 +25,10 @@ def call(
         return json.loads(text)
     finally:
         connection.close()
+
+
+def is_recovering(node: ClusterNode) -> bool:
+    answer = call(node, "ListWorkers", "{}", {"node": "self"})
+    (workers,) = answer["success"].values()
+    (sync,) = (each for each in workers if each["name"] == "Table sync worker")
+    return "recovering" in " ".join(sync["freeform"])

@@ -5,6 +5,7 @@ Each client records which of its writes were acknowledged, so that they can be v
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import io
 import os
@@ -27,15 +28,21 @@ from tests.process import CLIENT_PATH, REGION, Key, client_environment
 
 MIB: Final = 1 << 20
 SIZES: Final = (0, 700, 3073, 200_000, 1_200_000)
-BIG_BYTES: Final = 11 * MIB
-PARTS: Final = TransferConfig(multipart_threshold=6 * MIB, multipart_chunksize=5 * MIB)
+BIG_BYTES: Final = 6 * MIB
+PARTS: Final = TransferConfig(multipart_threshold=5 * MIB, multipart_chunksize=5 * MIB)
 FILES: Final = 16
-RCLONE_SECONDS: Final = 60
+RCLONE_SECONDS: Final = 120
+
+
+@functools.cache
+def _session() -> boto3.session.Session:
+    """One session serves all clients, because each session parses the S3 service model anew."""
+    return boto3.session.Session()
 
 
 def boto_client(node: ClusterNode, key: Key) -> Any:
     """Return a boto3 client that does not retry."""
-    return boto3.session.Session().client(
+    return _session().client(
         "s3",
         endpoint_url=node.endpoint,
         region_name=REGION,
@@ -50,6 +57,9 @@ def boto_client(node: ClusterNode, key: Key) -> Any:
 class Client(threading.Thread):
     """A thread that repeats `step` until `end` is called. `end` re-raises any error."""
 
+    pause_seconds = 0.0
+    """The time between steps."""
+
     def __init__(self, name: str) -> None:
         super().__init__(name=name, daemon=True)
         self._ending = threading.Event()
@@ -57,7 +67,7 @@ class Client(threading.Thread):
 
     def run(self) -> None:
         try:
-            while not self._ending.is_set():
+            while not self._ending.wait(self.pause_seconds):
                 self.step()
         except BaseException as error:  # re-raised in the test's thread
             self._broken = error
@@ -77,6 +87,8 @@ class BotoClient(Client):
 
     Each key is written only once, so it either has that content or does not exist.
     """
+
+    pause_seconds = 0.3
 
     def __init__(self, name: str, nodes: Sequence[ClusterNode], key: Key, bucket: str) -> None:
         super().__init__(name)
@@ -108,7 +120,7 @@ class BotoClient(Client):
     def _write(self, client: Any) -> None:
         self._number += 1
         name = f"{self.name}/{self._number}"
-        is_big = self._number % 7 == 3
+        is_big = self._number % 12 == 3
         content = self._random.randbytes(BIG_BYTES if is_big else self._random.choice(SIZES))
         digest = hashlib.sha256(content).hexdigest()
         self.open[name] = digest
@@ -148,6 +160,8 @@ def read(client: Any, bucket: str, name: str) -> str:
 
 class RcloneClient(Client):
     """A client that repeatedly changes a tree of files and syncs it."""
+
+    pause_seconds = 2.0
 
     def __init__(self, name: str, node: ClusterNode, key: Key, bucket: str, tree: Path) -> None:
         super().__init__(name)

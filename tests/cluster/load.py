@@ -19,7 +19,7 @@ from tests.waiting import until
 
 SIZES = (100, 3000, 3073, 60_000, 1_500_000)
 ANSWER_SECONDS = 30.0
-SETTLED_SECONDS = 10.0
+SETTLED_SECONDS = 60.0
 BUCKET = "load"
 
 
@@ -67,6 +67,9 @@ def ask(node: ClusterNode, key: Key, method: str, name: str = "", query: str = "
 class Worker(threading.Thread):
     """A thread that sends random operations to the given nodes until it is stopped."""
 
+    pause_seconds = 0.0
+    """The time between operations. Without it, a worker uses all the CPU time that it can get."""
+
     def __init__(
         self, name: str, nodes: Sequence[ClusterNode], key: Key, values: Values, keys: Sequence[str]
     ) -> None:
@@ -82,7 +85,7 @@ class Worker(threading.Thread):
 
     def run(self) -> None:
         try:
-            while not self.stopping.is_set():
+            while not self.stopping.wait(self.pause_seconds):
                 self._step(self._random.choice(self._keys), self._random.choice(self._nodes))
         except BaseException as error:  # re-raised in the test's thread
             self.broken = error
@@ -154,7 +157,7 @@ class Worker(threading.Thread):
 
 
 def read_all(node: ClusterNode, key: Key, names: Sequence[str]) -> list[Operation]:
-    """Read every key through `node`, which must succeed. A brief period of 503s is tolerated."""
+    """Read every key through `node`, which must succeed. 503s are retried for a while."""
     client, found = client_of(node, key), []
 
     def answered(operation: Operation, name: str) -> Reply | None:

@@ -33,6 +33,25 @@ class Owner:
         acts += [self._copy, self._upload, self._walk_away, lambda key: self._list()]
         self._random.choice(acts)(key)
 
+    def send_each_kind(self, client: Client) -> None:
+        """Send one successful request of each kind through `client`.
+
+        Random steps would take hundreds of requests to do the same.
+        """
+        small, large, created, uploaded = (
+            f"{self._name}/{number}" for number in self._random.sample(range(KEYS), 4)
+        )
+        clients, self._clients = self._clients, [client]
+        for key, size in ((small, 100), (large, max(SIZES))):
+            self.held[key] = self._random.randbytes(size)
+            self._call(200, "PUT", key, body=self.held[key])
+        self._delete(created)
+        self._create(created)
+        self._upload(uploaded, abort_chance=0)
+        self._get(large)
+        self._list()
+        self._clients = clients
+
     def check(self) -> None:
         """Verify that exactly the expected objects are listed and readable."""
         self._list()
@@ -82,12 +101,12 @@ class Owner:
             self._call(200, "PUT", key, x_amz_copy_source=f"/{BUCKET}/{source}")
             self.held[key] = self.held[source]
 
-    def _upload(self, key: str) -> None:
+    def _upload(self, key: str, abort_chance: float = 0.3) -> None:
         (upload,) = _texts("UploadId", self._call(200, "POST", key, "uploads="))
         query, content = f"uploadId={upload}", self._content()
         self._call(200, "PUT", key, f"partNumber=1&{query}", content)
         (etag,) = _texts("ETag", self._call(200, "GET", key, query))
-        if self._random.random() < 0.3:
+        if self._random.random() < abort_chance:
             self._call(204, "DELETE", key, query)
             return
         part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"

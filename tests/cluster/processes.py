@@ -1,4 +1,7 @@
-"""A cluster of `garage-lite server` processes, set up through the CLI as an administrator would."""
+"""A cluster of `garage-lite server` processes, set up through the Admin API.
+
+Each CLI command starts a process, so tests use the CLI only for the commands that they are about.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +22,8 @@ from tests.process import REGION, Key, NodeProcess, free_ports
 from tests.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
+ANSWER_SECONDS_MAX = 60
+CAPACITY_BYTES = 10**10
 ADMIN_TOKEN = "admin-token-of-a-test"
 
 CONFIG = """\
@@ -36,6 +42,19 @@ s3_region = "{region}"
 api_bind_addr = "{host}:{admin}"
 admin_token = "{token}"
 """
+
+
+def ask_admin(address: str, operation: str, body: object = None) -> Any:
+    """Return the response of an Admin API operation. With a `body`, the request is a POST."""
+    connection = http.client.HTTPConnection(address, timeout=ANSWER_SECONDS_MAX)
+    with contextlib.closing(connection):
+        headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
+        method, text = ("GET", None) if body is None else ("POST", json.dumps(body).encode())
+        connection.request(method, f"/v2/{operation}", text, headers)
+        reply = connection.getresponse()
+        content = reply.read()
+        assert reply.status == 200, (operation, reply.status, content)
+        return json.loads(content)
 
 
 class ClusterNode(NodeProcess):
@@ -90,13 +109,30 @@ class ClusterNode(NodeProcess):
         return f"{self.machine.host}:{self.s3_port}"
 
     def id(self) -> str:
-        """Return the node id. It is cached, because no test removes a node's key."""
-        self._id = self._id or self.cli("node", "id", "-q").strip().split("@")[0]
+        """Return the id of a node that has run. It is cached, so it outlasts the node's disk."""
+        self._id = self._id or (self.directory / "meta" / "node_key.pub").read_bytes().hex()
         return self._id
 
+    def role(self, zone: str) -> dict[str, Any]:
+        """Return the layout change that makes this node a storage node in `zone`."""
+        return {"id": self.id(), "zone": zone, "capacity": CAPACITY_BYTES, "tags": []}
+
+    def apply_layout(
+        self, version: int, *roles: dict[str, Any], without: Sequence[ClusterNode] = ()
+    ) -> None:
+        """Through this node, assign `roles`, remove the nodes in `without`, and apply both."""
+        removals = [{"id": node.id(), "remove": True} for node in without]
+        self.asked("UpdateClusterLayout", {"roles": [*removals, *roles]})
+        self.asked("ApplyClusterLayout", {"version": version})
+
+    def connect_to(self, peer: ClusterNode) -> None:
+        (result,) = self.asked("ConnectClusterNodes", [f"{peer.id()}@{peer.settings['public']}"])
+        assert result["success"], result
+
     def freeze(self) -> None:
-        """Suspend the process with SIGSTOP."""
+        """Suspend the process with SIGSTOP, and wait until all of its threads have stopped."""
         self._signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self) -> None:
         self._signal(signal.SIGCONT)
@@ -117,15 +153,9 @@ class ClusterNode(NodeProcess):
         """Return the number of peers that this node is connected to."""
         return sum(bool(node["isUp"]) for node in self.asked("GetClusterStatus")["nodes"]) - 1
 
-    def asked(self, operation: str) -> Any:
-        """Return the response of an Admin API operation, without starting a CLI process."""
-        connection = http.client.HTTPConnection(f"{self.machine.host}:{self.admin_port}", timeout=5)
-        with contextlib.closing(connection):
-            headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
-            connection.request("GET", f"/v2/{operation}", headers=headers)
-            reply = connection.getresponse()
-            assert reply.status == 200, (operation, reply.status)
-            return json.loads(reply.read())
+    def asked(self, operation: str, body: object = None) -> Any:
+        """Call this node's Admin API as `ask_admin` does."""
+        return ask_admin(f"{self.machine.host}:{self.admin_port}", operation, body)
 
     def _answers(self) -> bool:
         connection = http.client.HTTPConnection(self.host, timeout=5)
@@ -145,6 +175,12 @@ def is_settled(node: ClusterNode) -> bool:
     return not node.asked("GetClusterLayoutHistory")["updateTrackers"]
 
 
+def start_together(nodes: Sequence[NodeProcess]) -> None:
+    """Start the nodes at the same time, and wait until all of them respond."""
+    with ThreadPoolExecutor(len(nodes)) as threads:
+        list(threads.map(lambda node: node.start(), nodes))
+
+
 class ProcessCluster:
     """A set of connected nodes, each in its own zone."""
 
@@ -154,8 +190,7 @@ class ProcessCluster:
 
     def start(self, *, laid_out: int | None = None) -> None:
         """Start and connect the nodes. The first `laid_out` get a role; None means all."""
-        for node in self.nodes:
-            node.start()
+        start_together(self.nodes)
         self.connect()
         self.lay_out(self.nodes[:laid_out])
 
@@ -167,19 +202,27 @@ class ProcessCluster:
         first, *others = self.nodes
         for node in others:
             caller, called = (node, first) if node.deaf else (first, node)
-            caller.cli("node", "connect", f"{called.id()}@{called.settings['public']}")
-        self.until(lambda: all(n.connections() == len(others) for n in self.nodes))
+            caller.connect_to(called)
+        self.until_connected()
 
     def lay_out(self, nodes: Sequence[ClusterNode]) -> None:
+        """Give `nodes` a role and create an access key. Returns when every node has both."""
         first = self.nodes[0]
-        for number, node in enumerate(nodes):
-            first.cli("layout", "assign", "-z", f"zone{number}", "-c", "10G", node.id())
-        first.cli("layout", "apply", "--version", "1")
-        self.until(lambda: all(n.asked("GetClusterLayout")["roles"] for n in self.nodes))
-        self.key = first.create_key("load")
+        first.apply_layout(1, *(node.role(f"zone{number}") for number, node in enumerate(nodes)))
+        self.until(lambda: all(n.asked("GetClusterLayout")["version"] for n in self.nodes))
+        key = first.asked("CreateKey", {"name": "load", "allow": {"createBucket": True}})
+        self.key = Key(key["accessKeyId"], key["secretAccessKey"])
+        self.until(lambda: all(n.asked("ListKeys") for n in self.nodes))
 
-    def until(self, holds: Callable[[], bool], seconds: float = CONNECTED_SECONDS_MAX) -> None:
-        until(holds, seconds, pause=0.1, log=lambda: "\n".join(n.log_tail() for n in self.nodes))
+    def until_connected(self) -> None:
+        """Wait until every node is connected to all others."""
+        self.until(lambda: all(n.connections() == len(self.nodes) - 1 for n in self.nodes))
+
+    def until(self, holds: Callable[[], Any], seconds: float = CONNECTED_SECONDS_MAX) -> Any:
+        def logs() -> str:
+            return "\n".join(node.log_tail() for node in self.nodes if node.log.exists())
+
+        return until(holds, seconds, pause=0.2, log=logs)
 
     def stop(self) -> None:
         for node in self.nodes:

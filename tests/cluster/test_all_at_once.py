@@ -20,7 +20,7 @@ import pytest
 
 from tests.cluster.load import ask, client_of
 from tests.cluster.owner import Owner
-from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
+from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
 
 SECONDS: Final = float(os.environ.get("CLUSTER_SECONDS", "10"))
 OWNERS: Final = 8
@@ -70,9 +70,8 @@ def test_nothing_fails_and_nothing_is_lost(tmp_path: Path, count: int) -> None:
             client.close()
         for node in cluster.nodes:
             node.kill()
-        for node in cluster.nodes:
-            node.start()
-        cluster.until(lambda: all(node.connections() == count - 1 for node in cluster.nodes))
+        start_together(cluster.nodes)
+        cluster.until_connected()
         assert any(owner.held for owner in owners)
         for owner in owners:
             owner.check()

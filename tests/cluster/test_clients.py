@@ -45,12 +45,23 @@ class Load:
         self._clients: list[Client] = [self.boto, self.anywhere, self.rclone]
         values = Values()
         self._workers = [Worker(f"history {n}", sound, key, values, KEYS) for n in range(2)]
+        for worker in self._workers:
+            worker.pause_seconds = 0.2
         for thread in (*self._clients, *self._workers):
             thread.start()
 
+    def has_done_enough(self) -> bool:
+        """Return whether `check` has enough to verify, or a client has failed."""
+        if self.boto.failures or not all(client.is_alive() for client in self._clients):
+            return True
+        return self.rclone.rounds > 1 and len(self.boto.there) > 7
+
     def end(self) -> None:
-        for client in self._clients:
-            client.end()
+        for worker in self._workers:
+            worker.stopping.set()
+        with contextlib.ExitStack() as stack:
+            for client in self._clients:
+                stack.callback(client.end)
         self.operations = [operation for worker in self._workers for operation in worker.end()]
 
     def check(self, nodes: Sequence[ClusterNode]) -> None:
@@ -77,6 +88,7 @@ def load(cluster: ProcessCluster, sound: Sequence[ClusterNode], directory: Path)
         time.sleep(TROUBLE_SECONDS / 2)
         yield working
         time.sleep(TROUBLE_SECONDS / 2)
+        cluster.until(working.has_done_enough)
     finally:
         working.end()
 
@@ -105,14 +117,19 @@ def fill_and_free(node: ClusterNode) -> None:
 
 def replace(cluster: ProcessCluster, dead: ClusterNode, spare: ClusterNode) -> None:
     """Kill `dead` permanently and replace it with the empty node `spare`."""
-    first, name = cluster.nodes[0], dead.id()
+    first = cluster.nodes[0]
     dead.kill()
     spare.start()
-    first.cli("node", "connect", f"{spare.id()}@{spare.settings['public']}")
-    first.cli("layout", "assign", spare.id(), "--replace", name, "-z", "zone2", "-c", "10G")
-    first.cli("layout", "apply", "--version", "2")
-    first.cli("layout", "skip-dead-nodes", "--version", "2")
+    first.connect_to(spare)
+    first.apply_layout(2, spare.role("zone2"), without=[dead])
+    cluster.until(lambda: not is_up(dead, seen_by=first))
+    first.asked("ClusterLayoutSkipDeadNodes", {"version": 2, "allowMissingData": False})
     cluster.until(lambda: is_settled(first), SETTLED_SECONDS)
+
+
+def is_up(node, seen_by):
+    shown = seen_by.asked("GetClusterStatus")["nodes"]
+    return any(one["isUp"] for one in shown if one["id"] == node.id())
 
 
 def is_catching_up(node):
@@ -155,9 +172,9 @@ def test_two_of_three_accept_no_connection(tmp_path: Path) -> None:
             kill_and_start(third)
             cluster.until(lambda: second.connections() == 2)
             cut_and_heal(third)
-        cluster.until(lambda: all(node.connections() == 2 for node in cluster.nodes), 60)
+        cluster.until_connected()
         relaying.kill()
-        cluster.until(lambda: ask(second, cluster.key, "HEAD").status == 503, 60)
+        cluster.until(lambda: ask(second, cluster.key, "HEAD").status == 503)
         relaying.start()
-        cluster.until(lambda: all(node.connections() == 2 for node in cluster.nodes), 60)
+        cluster.until_connected()
         working.check(cluster.nodes)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from pathlib import Path
 
@@ -34,6 +33,10 @@ def statuses(replies: list[Reply]) -> list[int]:
     return [reply.status for reply in replies]
 
 
+def connected_nodes(node: ClusterNode) -> int:
+    return node.asked("GetClusterHealth")["connectedNodes"]
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("copies", [1, 3])
 def test_a_duplicate_node_serves_nothing_while_the_original_runs(
@@ -42,11 +45,8 @@ def test_a_duplicate_node_serves_nothing_while_the_original_runs(
     """The duplicate serves nothing, even with one replica, where its own disk has all the data."""
     with process_cluster(tmp_path, count=4, copies=copies) as cluster:
         *there, twin = cluster.nodes
-        for node in there:
-            node.start()
         whole = ProcessCluster(there)
-        whole.connect()
-        whole.lay_out(there[:copies])
+        whole.start(laid_out=copies)
         copied = there[0]
         client = client_of(copied, whole.key)
         assert client.call("PUT", BUCKET).status == 200
@@ -58,23 +58,22 @@ def test_a_duplicate_node_serves_nothing_while_the_original_runs(
             shutil.copytree(copied.directory / name, twin.directory / name, dirs_exist_ok=True)
         copied.thaw()
         twin.start()
-        cluster.until(lambda: TOLD in twin.log.read_text(), 60)
+        cluster.until(lambda: TOLD in twin.log.read_text())
         replies = asked(whole, twin)
         assert statuses(replies) == [503] * len(REQUESTS)
         assert b"the cluster has rejected this one" in replies[0].body
         assert TOLD in twin.cli("status")
-        assert TOLD in copied.cli("status"), "both are told"
+        cluster.until(lambda: TOLD in copied.cli("status"))
         assert statuses(asked(whole, copied)) == SERVED
         copied.kill()
         twin.stop()
         twin.start()
-        cluster.until(lambda: statuses(asked(whole, twin)) == SERVED, 60)
+        cluster.until(lambda: statuses(asked(whole, twin)) == SERVED)
         # Remove the node as if it had been stolen. No other machine can use its key afterwards.
-        there[1].cli("node", "remove", "--yes", twin.cli("node", "id", "-q").split("@")[0])
+        there[1].cli("node", "remove", "--yes", twin.id())
         for _ in range(2):
-            cluster.until(lambda: "is not allowed to reconnect" in twin.log_tail(), 60)
-            for node in there[1:]:
-                assert json.loads(node.cli("json-api", "GetClusterHealth"))["connectedNodes"] == 2
+            cluster.until(lambda: "is not allowed to reconnect" in twin.log.read_text())
+            cluster.until(lambda: [connected_nodes(node) for node in there[1:]] == [2, 2])
             twin.stop()
             twin.log.write_text("")
             twin.start()

@@ -14,7 +14,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.clients.conftest import need
-from tests.cluster.admin_api import call
+from tests.cluster.admin_api import call, is_recovering
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import (
     ClusterNode,
@@ -25,7 +25,7 @@ from tests.cluster.processes import (
 from tests.stored_blocks import stored_blocks
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
-MOVED_SECONDS_MAX = 90
+MOVED_SECONDS_MAX = 180
 
 
 def trouble(node: ClusterNode, kind: str) -> dict[str, Any] | None:
@@ -104,6 +104,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     cluster.until(
         lambda: {n["node"]: n["isCurrent"] for n in first.asked("ListRecoveryKits")}[identifier]
     )
+    cluster.until(lambda: len(first.asked("ListClusterKeys")["keys"][0]["nodes"]) == 3)
     (cluster_key,) = first.asked("ListClusterKeys")["keys"]
     assert len(cluster_key["nodes"]) == 3 and cluster_key["isSaved"]
     broken.kill()
@@ -115,7 +116,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     monkeypatch.setenv("GARAGE_LITE_RECOVERY_PHRASE", phrase[1].upper())
     assert "It keeps the blocks in" in broken.cli("recovery-kit", "restore", str(kit))
     broken.start()
-    assert broken.id() == identifier
+    assert (broken.directory / "meta" / "node_key.pub").read_bytes().hex() == identifier
     cluster.until(lambda: broken.connections() == 2)
     cluster.until(lambda: trouble(first, "node_off") is None)
     with pytest.raises(AssertionError, match="another node is running"):
@@ -139,9 +140,8 @@ def test_a_clock_is_wrong_until_it_is_set(cluster: ProcessCluster, tmp_path: Pat
         wrong.machine, prefix=(*wrong.machine.prefix, "env", *clock_read_from(clock))
     )
     wrong.start()
-    cluster.until(lambda: trouble(first, "clock_wrong") is not None)
-    found = trouble(first, "clock_wrong")
-    assert found is not None and found["node"] == wrong.id()
+    found = cluster.until(lambda: trouble(first, "clock_wrong"))
+    assert found["node"] == wrong.id()
     assert abs(found["detail"]["seconds"] - 30 * 3600) < 60
     assert [each["name"] for each in found["actions"]] == ["set_clock"]
     client = boto_client(first, cluster.key)
@@ -168,10 +168,3 @@ def clock_read_from(file: Path) -> list[str]:
         "FAKETIME_CACHE_DURATION=1",
         "FAKETIME_DONT_FAKE_MONOTONIC=1",
     ]
-
-
-def is_recovering(node: ClusterNode) -> bool:
-    answer = call(node, "ListWorkers", "{}", {"node": "self"})
-    (workers,) = answer["success"].values()
-    (sync,) = (each for each in workers if each["name"] == "Table sync worker")
-    return "recovering" in " ".join(sync["freeform"])

@@ -15,7 +15,7 @@ from tests.clients.conftest import need
 from tests.cluster.admin_api import call
 from tests.cluster.home_router import FRIEND, INSIDE, OUTSIDE, homes
 from tests.cluster.machines import Machine, can_make_namespaces
-from tests.cluster.processes import ClusterNode, ProcessCluster
+from tests.cluster.processes import ClusterNode, ProcessCluster, start_together
 
 
 def is_let_in(machine: Machine, port: int) -> bool:
@@ -41,8 +41,7 @@ def test_a_friend_comes_in_by_the_port_that_the_router_opened(tmp_path: Path) ->
         cluster = ProcessCluster(nodes)
         box, friend = nodes
         try:
-            box.start()
-            friend.start()
+            start_together(nodes)
             assert not is_let_in(places.friend, box.rpc_port)
             granted = call(box, "SetRouterPort", '{"open": true}')
             assert granted["host"] == OUTSIDE and granted["seconds"] > 600

@@ -38,5 +38,6 @@ def test_public_acls_end_on_every_node(tmp_path, monkeypatch):
         assert "Public access: none" in first.cli("bucket", "public", "photos", "--disable")
         second.cli("bucket", "object-acls", "photos", "--enable")
         third.start()
+        cluster.until(lambda: third.connections() == 2)
         put(third, "photos", "new", **public)
         assert (visits("old"), visits("new")) == ({403}, {200})

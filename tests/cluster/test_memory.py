@@ -16,7 +16,7 @@ from tests.cluster.processes import ClusterNode, process_cluster
 from tests.durability.large_objects import content
 from tests.stored_blocks import pack_bytes
 
-OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 30}
+OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 22}
 """The number of objects by size. Together they are larger than the budget."""
 TOTAL_BYTES = sum(size * count for size, count in OBJECTS.items())
 
@@ -37,6 +37,7 @@ def stored_bytes(node: ClusterNode) -> int:
 
 @pytest.mark.timeout(900)
 def test_a_node_refills_and_is_replaced_under_load(tmp_path: Path) -> None:
+    assert TOTAL_BYTES > 1.25 * MEMORY_BYTES
     with process_cluster(tmp_path, count=4) as cluster:
         cluster.start(laid_out=3)
         first, _, old, new = cluster.nodes
@@ -53,11 +54,10 @@ def test_a_node_refills_and_is_replaced_under_load(tmp_path: Path) -> None:
         cluster.until(lambda: stored_bytes(old) >= TOTAL_BYTES / 2, 300)
 
         load = Worker("client", cluster.nodes[:3], cluster.key, Values(), ["a", "b", "c"])
+        load.pause_seconds = 0.1
         load.start()
         try:
-            first.cli("layout", "assign", "-z", "zone2", "-c", "10G", new.id())
-            first.cli("layout", "remove", old.id())
-            first.cli("layout", "apply", "--version", "2")
+            first.apply_layout(2, new.role("zone2"), without=[old])
             cluster.until(lambda: stored_bytes(new) >= TOTAL_BYTES, 300)
         finally:
             load.stopping.set()

@@ -1,7 +1,6 @@
 """A mirror with --delete keeps the copies of what real nodes may have lost."""
 
 import hashlib
-import json
 import shutil
 import subprocess
 
@@ -45,7 +44,7 @@ def test_deletions_wait_until_the_loss_is_accepted(tmp_path, count):
             call("PUT", "lost")
             bucket = first.asked(f"GetBucketInfo?globalAlias={BUCKET}")["id"]
             mirror = {"bucketId": bucket, "url": f"{remote.node.endpoint}/copy", "delete": True}
-            first.cli("json-api", "CreateMirror", json.dumps({**mirror, **REMOTE_KEY, "name": "m"}))
+            first.asked("CreateMirror", {**mirror, **REMOTE_KEY, "name": "m"})
             assert run().returncode == 0
             last.stop()
             if last is first:
@@ -54,7 +53,7 @@ def test_deletions_wait_until_the_loss_is_accepted(tmp_path, count):
                 loss = Loss(LossKind.ROWS_LOST, 1, is_final=True)
                 record_loss(LocalFiles(), str(last.directory / "meta"), loss)
             last.start()
-            cluster.until(lambda: all(node.connections() == count - 1 for node in nodes))
+            cluster.until_connected()
             call("DELETE", "lost")
             call("PUT", "new")
             done = run()
@@ -84,7 +83,7 @@ def test_a_restored_node_keeps_newer_copies_until_the_owner_confirms(tmp_path, l
         bucket = node.asked(f"GetBucketInfo?globalAlias={BUCKET}")["id"]
         url, delete = f"{remote.node.endpoint}/copy", later != "replaced"
         mirror = {"bucketId": bucket, "url": url, "delete": delete, "name": "m", **REMOTE_KEY}
-        node.cli("json-api", "CreateMirror", json.dumps(mirror))
+        node.asked("CreateMirror", mirror)
         return run("mirror", "run", "m")
 
     def is_kept():

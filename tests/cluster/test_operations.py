@@ -10,8 +10,15 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
+from tests.cluster.admin_api import is_recovering
 from tests.cluster.load import BUCKET, client_of
-from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
+from tests.cluster.processes import (
+    ClusterNode,
+    ProcessCluster,
+    is_settled,
+    process_cluster,
+    start_together,
+)
 from tests.services.export.folders import contents
 from tests.stored_blocks import stored_blocks
 
@@ -19,15 +26,19 @@ OBJECTS = {
     f"object {number}": bytes([number]) * (200 if number % 2 else 1_500_000) for number in range(12)
 }
 MIB = 1 << 20
+BLOCKS = sum(-(-len(content) // MIB) for content in OBJECTS.values() if len(content) > 4000)
 MOVED_SECONDS = 120
+
+three_nodes = pytest.mark.parametrize("cluster", [3], indirect=True)
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
-    """Provide a cluster that holds objects. Three nodes have a role, and the fourth has none."""
-    with process_cluster(tmp_path, count=4) as made:
+def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ProcessCluster]:
+    """Provide four nodes by default. The first three have a role, and each holds every block."""
+    with process_cluster(tmp_path, count=getattr(request, "param", 4)) as made:
         made.start(laid_out=3)
         fill(made)
+        made.until(lambda: all(blocks_on(node) == BLOCKS for node in made.nodes[:3]))
         yield made
 
 
@@ -58,7 +69,17 @@ def may_be_asked(cluster: ProcessCluster, node: ClusterNode) -> bool:
 
 def wait_until_recovered(cluster, node):
     cluster.until(lambda: node.connections() == len(cluster.nodes) - 1, MOVED_SECONDS)
-    cluster.until(lambda: "recovering" not in worker(node, "Table sync worker"), MOVED_SECONDS)
+    cluster.until(lambda: not is_recovering(node), MOVED_SECONDS)
+    assert "recovering" not in worker(node, "Table sync worker")
+
+
+def is_drained(node: ClusterNode, seen_by: ClusterNode) -> bool:
+    shown = seen_by.asked("GetClusterStatus?details=true")["nodes"]
+    return any(one.get("drained") for one in shown if one["id"] == node.id())
+
+
+def health(node: ClusterNode) -> str:
+    return node.asked("GetClusterHealth")["status"]
 
 
 def blocks_on(node: ClusterNode) -> int:
@@ -83,19 +104,15 @@ def test_a_node_without_a_role_exports_while_a_replica_is_down(cluster, tmp_path
 @pytest.mark.timeout(600)
 def test_a_node_is_drained_and_turned_off(cluster: ProcessCluster) -> None:
     first, _, leaving, coming = cluster.nodes
-    held = blocks_on(leaving)
-    assert held
     first.cli("layout", "assign", "-z", "zone2", "-c", "10G", coming.id())
     first.cli("layout", "remove", leaving.id())
     first.cli("layout", "apply", "--version", "2")
     cluster.until(lambda: is_settled(first), MOVED_SECONDS)
-    short = leaving.id()[:16]
-    cluster.until(
-        lambda: f"can be turned off: {short}" in first.cli("layout", "history"), MOVED_SECONDS
-    )
+    cluster.until(lambda: is_drained(leaving, seen_by=first), MOVED_SECONDS)
+    assert f"can be turned off: {leaving.id()[:16]}" in first.cli("layout", "history")
     cluster.until(lambda: blocks_on(leaving) == 0, MOVED_SECONDS)
     leaving.stop()
-    cluster.until(lambda: blocks_on(coming) == held, MOVED_SECONDS)
+    cluster.until(lambda: blocks_on(coming) == BLOCKS, MOVED_SECONDS)
     for node in (first, coming):
         check_objects(cluster, node)
 
@@ -103,9 +120,8 @@ def test_a_node_is_drained_and_turned_off(cluster: ProcessCluster) -> None:
 @pytest.mark.timeout(600)
 def test_a_dead_node_is_replaced(cluster: ProcessCluster) -> None:
     first, _, dead, spare = cluster.nodes
-    held = blocks_on(first)
-    assert held
     dead.kill()
+    cluster.until(lambda: first.connections() == 2)
     first.cli(
         "layout", "assign", spare.id(), "--replace", dead.id()[:8], "-z", "zone2", "-c", "10G"
     )
@@ -114,18 +130,16 @@ def test_a_dead_node_is_replaced(cluster: ProcessCluster) -> None:
     assert "Waiting for these nodes to acknowledge version #2: " in waits
     first.cli("layout", "skip-dead-nodes", "--version", "2")
     cluster.until(lambda: is_settled(first), MOVED_SECONDS)
-    cluster.until(lambda: blocks_on(spare) == held, MOVED_SECONDS)
+    cluster.until(lambda: blocks_on(spare) == BLOCKS, MOVED_SECONDS)
     cluster.nodes[1].kill()
     cluster.nodes[1].start()
     check_objects(cluster, spare)
 
 
 @pytest.mark.timeout(600)
+@three_nodes
 def test_a_disk_is_replaced(cluster: ProcessCluster) -> None:
-    first, hurt, _, _ = cluster.nodes
-    cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
-    held = blocks_on(hurt)
-    assert held
+    _, hurt, _ = cluster.nodes
     hurt.stop()
     shutil.rmtree(hurt.directory / "data")
     with pytest.raises(AssertionError, match="If the disk was replaced by an empty one"):
@@ -134,17 +148,15 @@ def test_a_disk_is_replaced(cluster: ProcessCluster) -> None:
     (hurt.directory / "data").mkdir()
     (hurt.directory / "data" / MARKER_NAME).touch()
     hurt.start()
-    cluster.until(lambda: blocks_on(hurt) == held, MOVED_SECONDS)
+    cluster.until(lambda: blocks_on(hurt) == BLOCKS, MOVED_SECONDS)
     check_objects(cluster, hurt)
 
 
 @pytest.mark.timeout(600)
+@three_nodes
 def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> None:
     """The node key was kept, so the node recovers its metadata from its peers."""
-    first, hurt, _, _ = cluster.nodes
-    cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
-    held = blocks_on(hurt)
-    assert held
+    first, hurt, _ = cluster.nodes
     hurt.stop()
     for path in (hurt.directory / "meta").iterdir():
         if not path.name.startswith("node_key"):
@@ -159,21 +171,19 @@ def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> No
     wait_until_recovered(cluster, hurt)
     first.kill()
     check_objects(cluster, hurt)
-    assert blocks_on(hurt) == held
+    assert blocks_on(hurt) == BLOCKS
 
 
 @pytest.mark.timeout(600)
+@three_nodes
 def test_a_node_comes_back_from_nothing_but_its_key(cluster: ProcessCluster) -> None:
-    first, hurt, _, _ = cluster.nodes
-    cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
-    held = blocks_on(hurt)
-    assert held
+    first, hurt, _ = cluster.nodes
     hurt.stop()
     hurt.wipe()
     hurt.start()
     wait_until_recovered(cluster, hurt)
     hurt.cli("repair", "--yes", "blocks")
-    cluster.until(lambda: blocks_on(hurt) == held, MOVED_SECONDS)
+    cluster.until(lambda: blocks_on(hurt) == BLOCKS, MOVED_SECONDS)
     first.kill()
     check_objects(cluster, hurt)
 
@@ -189,8 +199,7 @@ def test_blocks_have_fewer_copies_than_metadata(tmp_path: Path) -> None:
         first, second, third = made.nodes
         assert "Data replication factor: 2" in first.cli("layout", "show")
         fill(made)
-        big = sum(-(-len(content) // MIB) for content in {*OBJECTS.values()} if len(content) > 4000)
-        made.until(lambda: sum(blocks_on(node) for node in made.nodes) == 2 * big)
+        made.until(lambda: sum(blocks_on(node) for node in made.nodes) == 2 * BLOCKS)
         for node in made.nodes:
             check_objects(made, node)
         third.kill()
@@ -200,9 +209,11 @@ def test_blocks_have_fewer_copies_than_metadata(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(600)
 def test_one_node_becomes_three(tmp_path: Path) -> None:
+    """Every step uses the CLI, as in the manual."""
     with process_cluster(tmp_path, copies=1) as made:
         first, *others = made.nodes
         first.start()
+        assert first.cli("node", "id", "-q").startswith(f"{first.id()}@")
         first.cli("layout", "assign", "-z", "zone0", "-c", "10G", first.id())
         first.cli("layout", "apply", "--version", "1")
         made.key = first.create_key("load")
@@ -210,16 +221,17 @@ def test_one_node_becomes_three(tmp_path: Path) -> None:
         first.stop()
         for node in made.nodes:
             node.configure(copies=3)
-            node.start()
-        made.connect()
+        start_together(made.nodes)
+        for node in others:
+            first.cli("node", "connect", node.cli("node", "id", "-q").strip())
+        made.until_connected()
         for number, node in enumerate(others, 1):
             first.cli("layout", "assign", "-z", f"zone{number}", "-c", "10G", node.id())
         assert "replicated 3 times on at least 3 distinct zones" in first.cli("layout", "show")
         first.cli("layout", "apply", "--version", "2")
-        made.until(lambda: is_settled(first), MOVED_SECONDS)
-        held = blocks_on(first)
-        assert held
-        made.until(lambda: all(blocks_on(node) == held for node in others), MOVED_SECONDS)
+        made.until(lambda: all(map(is_settled, made.nodes)), MOVED_SECONDS)
+        assert blocks_on(first) == BLOCKS
+        made.until(lambda: all(blocks_on(node) == BLOCKS for node in others), MOVED_SECONDS)
         first.kill()
         for node in others:
             check_objects(made, node)
@@ -240,13 +252,16 @@ def test_operations_reach_all_nodes(cluster: ProcessCluster) -> None:
     listed = first.cli("worker", "list", "--node", last.id()[:8])
     assert "version repair worker" in listed
     assert first.cli("stats", "-a").count("==== NODE [") == 4
-    cluster.until(lambda: "Cluster health:            HEALTHY" in first.cli("health"))
+    cluster.until(lambda: health(first) == "healthy")
+    assert "Cluster health:            HEALTHY" in first.cli("health")
     frozen = cluster.nodes[2]
     frozen.freeze()
-    answered = first.cli("worker", "get", "-a", "scrub-tranquility")
+    answered = first.cli("worker", "get", "-a", "scrub-tranquility", timeout=120)
     assert answered.count(" 11\n") == 3 and frozen.id()[:16] not in answered
     frozen.thaw()
     frozen.kill()
-    cluster.until(lambda: "DEGRADED" in first.cli("health"))
-    assert re.search(r"Partitions with quorum: +256", first.cli("health"))
-    assert re.search(r"Fully healthy partitions: +0", first.cli("health"))
+    cluster.until(lambda: first.connections() == 2 and health(first) == "degraded")
+    shown = first.cli("health")
+    assert "DEGRADED" in shown
+    assert re.search(r"Partitions with quorum: +256", shown)
+    assert re.search(r"Fully healthy partitions: +0", shown)

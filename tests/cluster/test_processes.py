@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.load import ask
-from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
+from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
 from tests.cluster.steady_load import unanswered, under_load
 
 TROUBLE_SECONDS = 3.0
@@ -48,10 +48,10 @@ def test_all_are_killed_at_once(cluster: ProcessCluster) -> None:
     def trouble() -> None:
         for node in cluster.nodes:
             node.kill()
-        for node in cluster.nodes:
-            node.start()
+        start_together(cluster.nodes)
+        cluster.until_connected()
 
-    under_load(cluster, cluster.nodes, trouble)
+    under_load(cluster, cluster.nodes, trouble, pause_seconds=0)
 
 
 @pytest.mark.timeout(600)

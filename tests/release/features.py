@@ -48,7 +48,7 @@ def remote_server(directory):
     node = TreeNode(directory, copies=1)
     try:
         node.start()
-        node.lay_out()
+        node.apply_layout(1, node.role("dc1"))
         remote = Dataset(node)
         remote.admin("ImportKey", REMOTE_KEY)
         remote.admin("UpdateKey", {"allow": {"createBucket": True}}, id=REMOTE_KEY["accessKeyId"])

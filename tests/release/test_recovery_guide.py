@@ -32,6 +32,16 @@ def offered(node):
     return line and line[1].split()
 
 
+def wait_for_reason(cluster, node, reason):
+    """Wait until `node` reports that the layout change waits for a dead node for this reason."""
+
+    def reasons():
+        shown = node.asked("GetClusterStatus?details=true")["nodes"]
+        return {each.get("layoutWaitsFor") for each in shown}
+
+    cluster.until(lambda: reason in reasons())
+
+
 def holds_all(cluster, node):
     client = boto_client(node, cluster.key)
     return all(
@@ -67,7 +77,8 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
     assign, apply, skip, remove = commands("A node is gone for good", **values)
     first.cli(*assign)
     first.cli(*apply)
-    cluster.until(lambda: offered(first) == skip)
+    wait_for_reason(cluster, first, "ack")
+    assert offered(first) == skip
     assert first.cli(*skip) == f"Increased the ACK tracker for node {dead.id()[:16]}\n"
     cluster.until(lambda: is_settled(first) and is_settled(new), SECONDS_MAX)
     first.cli(*remove)
@@ -83,7 +94,8 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
         remove, apply, *skips = commands(heading, dead=node.id(), N="3")
         first.cli(*remove)
     first.cli(*apply)
-    for skip in skips:
+    for skip, reason in zip(skips, ("ack", "data"), strict=True):
+        wait_for_reason(cluster, first, reason)
         assert offered(first) == skip
         assert first.id()[:16] not in first.cli(*skip)
     cluster.until(lambda: is_settled(first), SECONDS_MAX)
@@ -101,11 +113,9 @@ def test_a_survivor_of_the_release_syncs_by_itself(cluster):
     cluster.until(lambda: new.connections() == 3)
     first.kill()
     dead.kill()
-    new.cli("layout", "assign", "-z", "zone3", "-c", "10G", new.id())
-    for node in (first, dead):
-        new.cli("layout", "remove", node.id())
-    new.cli("layout", "apply", "--version", "2")
-    cluster.until(lambda: offered(new))
+    cluster.until(lambda: new.connections() == 1)
+    new.apply_layout(2, new.role("zone3"), without=[first, dead])
+    wait_for_reason(cluster, new, "ack")
     assert survivor.id()[:16] not in new.cli(*offered(new), "--allow-missing-data")
     cluster.until(lambda: is_settled(new) and is_settled(survivor), SECONDS_MAX)
     assert holds_all(cluster, new)

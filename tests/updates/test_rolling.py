@@ -30,7 +30,7 @@ def test_a_cluster_is_updated_and_no_request_is_lost(tmp_path: Path) -> None:
             for node in members:
                 said = node.update(str(update))
                 assert said.status == 0 and f"Version {NEW} is running" in said.text, said
-                cluster.until(lambda: all(n.connections() == 2 for n in members))
+                cluster.until_connected()
 
         operations = under_load(cluster, list(cluster.nodes), update_each)
         assert [node.version() for node in members] == [NEW] * 3
