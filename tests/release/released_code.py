@@ -1,5 +1,6 @@
 """Extracts the source of a pinned release."""
 
+import compileall
 import io
 import os
 import shutil
@@ -28,5 +29,9 @@ def extract_release(commit, directory):
 
 
 @pytest.fixture(params=RELEASES)
-def released_tree(request, tmp_path):
-    return extract_release(request.param, tmp_path)
+def released_tree(request, tmp_path_factory):
+    """The package of each release. Tests share it and its bytecode, and must not change it."""
+    directory = tmp_path_factory.getbasetemp() / "releases"
+    if not (directory / request.param).exists():
+        compileall.compile_dir(extract_release(request.param, directory), quiet=2)
+    return directory / request.param

@@ -33,6 +33,8 @@ from tests.sigv4 import Client
 __all__ = ["released_tree"]
 
 WORKERS = 3
+STEPS_MIN = 8
+"""The least number of random steps that each worker takes in each stage of the upgrade."""
 VERSIONED = "versioned"
 ENABLE_VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
@@ -76,26 +78,31 @@ class CountingClient(Client):
 class Worker(ClientThread):
     """Runs an `Owner`, which knows what its keys must hold and checks every reply."""
 
+    pause_seconds = 0.25
+
     def __init__(self, name, key):
         super().__init__(name)
+        self.steps = 0
         self._key = key
         self._clients = []
         self._owner = Owner(name, self._clients)
         self._lock = threading.Lock()
-        self._resumed = threading.Event()
 
     def step(self):
-        self._resumed.wait()  # locks are not fair: let `route` have its turn
         with self._lock:
             self._owner.step()
+        self.steps += 1
+
+    def send_each_kind(self, index):
+        """Send each kind of request to the node with this index in the current route."""
+        with self._lock:
+            self._owner.send_each_kind(self._clients[index])
 
     def route(self, counts):
         """Send later requests to the nodes in `counts`, and count them there."""
-        self._resumed.clear()
         with self._lock:
             self.close()
             self._clients[:] = [CountingClient(node, self._key, counts[node]) for node in counts]
-        self._resumed.set()
 
     def check(self, node):
         """Read and list every key through one node. The thread must have ended."""
@@ -137,8 +144,9 @@ class Load:
         return counts
 
     def exercise(self, nodes):
-        """Run the load until each of `nodes` has served every kind of request."""
+        """Run the load on `nodes`, and have each of them serve every kind of request."""
         counts = self.route(nodes)
+        goals = {worker: worker.steps + STEPS_MIN for worker in self.workers}
         self._race(nodes)
         self._take_turns(nodes)
         for node in nodes:
@@ -146,14 +154,17 @@ class Load:
                 name = f"kept/{len(self.written)}"
                 self.written[name] = noise(name, size)
                 self.call(node, "PUT", name, body=self.written[name])
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            list(pool.map(Worker.send_each_kind, self.workers, range(len(nodes))))
+        assert all(count[kind] for count in counts.values() for kind in REQUEST_KINDS), counts
 
-        def is_covered():
+        def has_stepped():
             for worker in self.workers:
                 if not worker.is_alive():
                     worker.end()  # raises the worker's failure
-            return all(count[kind] for count in counts.values() for kind in REQUEST_KINDS)
+            return all(worker.steps >= goal for worker, goal in goals.items())
 
-        self.cluster.until(is_covered)
+        self.cluster.until(has_stepped)
 
     def _take_turns(self, nodes):
         """Delete and write one key with many versions through each node, and read it elsewhere."""
@@ -191,6 +202,14 @@ class Load:
 def feature_level(node):
     """Return the cluster's feature level. A release that reports none has level 0."""
     return node.asked("GetClusterStatus?details=true").get("featureLevel", 0)
+
+
+def upgrade(cluster, *nodes):
+    for node in nodes:
+        node.stop()
+        node.tree = ROOT
+        node.start()
+    wait_until_healthy(cluster)
 
 
 def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
@@ -232,11 +251,7 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
 
 def test_versioning_is_enabled_in_a_mixed_cluster(cluster):
     new, other, old = cluster.nodes
-    for node in (new, other):
-        node.stop()
-        node.tree = ROOT
-        node.start()
-    wait_until_healthy(cluster)
+    upgrade(cluster, new, other)
 
     def call(node, method, bucket, name="", query="", body=b""):
         with contextlib.closing(client_of(node, cluster.key)) as client:
@@ -274,13 +289,6 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
     first, second, last = cluster.nodes
     has_links = feature_level(last) >= 2
 
-    def upgrade(*nodes):
-        for node in nodes:
-            node.stop()
-            node.tree = ROOT
-            node.start()
-        wait_until_healthy(cluster)
-
     def download(url):
         parts = urlsplit(url)
         target, host = url.partition(parts.netloc)[2], {"Host": parts.netloc}
@@ -289,7 +297,7 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
 
     with contextlib.closing(client_of(last, cluster.key)) as client:
         assert client.call("PUT", BUCKET, "letter", body=b"shared").status == 200
-    upgrade(first, second)
+    upgrade(cluster, first, second)
     console, hour = console_of(first), {"seconds": 3600}
     at = f"/api/objects/{console('GET', f'/v2/GetBucketInfo?globalAlias={BUCKET}')['id']}"
     early = console("POST", f"{at}/links?key=letter", hour)
@@ -301,7 +309,8 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
         assert early is None
     presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
     assert download(presigned) == [b"shared"] * 3
-    upgrade(last)
+    upgrade(cluster, last)
+    cluster.until(lambda: all(feature_level(node) == FEATURE_LEVEL for node in cluster.nodes))
     link = console("POST", f"{at}/links?key=letter", hour)
     assert download(link["url"]) == download(presigned) == [b"shared"] * 3
     console_of(second)("DELETE", f"/api/links/{link['id']}")
