@@ -5,10 +5,13 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
+from functools import partial
 
+from tests.cluster.processes import ask_admin
 from tests.durability.load import ABSENT, ValidStates, Writer, listed, settle
 from tests.process import REGION, Key, NodeProcess
 from tests.sigv4 import Client, Signer
+from tests.waiting import until
 
 WRITERS = 4
 KEYS_PER_WRITER = 12
@@ -23,8 +26,13 @@ def connect(node: NodeProcess, key: Key) -> Client:
 def start_with_bucket(node: NodeProcess, bucket: str = BUCKET) -> Key:
     """Start a fresh node with a bucket, and return a key that can write to it."""
     node.start()
-    node.lay_out()
-    key = node.create_key("writer")
+    admin = partial(ask_admin, f"127.0.0.1:{node.admin_port}")
+    (shown,) = admin("GetClusterStatus")["nodes"]
+    role = {"id": shown["id"], "zone": "dc1", "capacity": 10**11, "tags": []}
+    admin("UpdateClusterLayout", {"roles": [role]})
+    admin("ApplyClusterLayout", {"version": 1})
+    created = admin("CreateKey", {"name": "writer", "allow": {"createBucket": True}})
+    key = Key(created["accessKeyId"], created["secretAccessKey"])
     client = connect(node, key)
     assert client.call("PUT", bucket).status == 200
     client.close()
@@ -34,9 +42,16 @@ def start_with_bucket(node: NodeProcess, bucket: str = BUCKET) -> Key:
 def load_until(
     end: Callable[[], None], node: NodeProcess, writers: list[Writer], seconds: float
 ) -> None:
+    """Call `end` after `seconds` of load, or later if the writers have hardly begun by then."""
+
+    def has_load() -> bool:
+        acknowledged = sum(writer.acknowledged for writer in writers)
+        return acknowledged > len(writers) or not all(writer.is_alive() for writer in writers)
+
     for writer in writers:
         writer.start()
     time.sleep(seconds)
+    until(has_load, log=node.log_tail)
     end()
     for writer in writers:
         writer.stopping.set()
