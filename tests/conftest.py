@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import tiers, timing
+from tests import process, tiers, timing
 
 settings.register_profile(
     "ci",
@@ -39,6 +39,9 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 
 # No test may reach a real certificate authority. The tests that start pebble name lego themselves.
 os.environ["GARAGE_LITE_LEGO"] = "/nonexistent/lego"
+
+# Loading the public certificate authorities would be a sixth of each node's start.
+process.NODE_ENVIRONMENT["SSL_CERT_FILE"] = os.devnull
 
 _tiers_in_file = functools.cache(tiers.tiers_under)
 

@@ -1,4 +1,4 @@
-"""Runs a real node in its own process, set up through the CLI as an administrator would.
+"""Runs a real node in its own process, set up through the Admin API.
 
 It is for tests that need the whole program, such as those with real clients or kill -9. It uses
 only the program's external interfaces: its command line, its configuration file and its ports.
@@ -12,8 +12,8 @@ import functools
 import hashlib
 import http.client
 import itertools
+import json
 import os
-import re
 import select
 import shlex
 import signal
@@ -23,6 +23,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from tests.waiting import until
 
@@ -41,8 +42,13 @@ PORT_BLOCKS = [range(first, first + 1000) for first in range(12_000, 32_000, 100
 """Each test process reserves one. They lie below the ephemeral ports, because a program needs a
 second until it listens, and the kernel could give its port to another one meanwhile."""
 
+NODE_ENVIRONMENT: dict[str, str] = {}
+"""Variables that nodes get besides those of this process. tests/conftest.py sets them."""
+
 READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 10
+ANSWER_SECONDS_MAX = 60
+ADMIN_TOKEN = "admin-token-of-a-test"
 
 CONFIG = """\
 metadata_dir = "{directory}/meta"
@@ -99,7 +105,11 @@ class NodeProcess:
         assert self.process is None, "already running"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
-                [*self._command(), "server"], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                [*self._command(), "server"],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                env=os.environ | NODE_ENVIRONMENT,
             )
 
     def start(self) -> None:
@@ -146,18 +156,31 @@ class NodeProcess:
         assert done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}"
         return done.stdout
 
+    def _admin_connection(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection("127.0.0.1", self.admin_port, timeout=ANSWER_SECONDS_MAX)
+
+    def asked(self, operation: str, body: object = None) -> Any:
+        """Return the response of an Admin API operation. With a `body`, the request is a POST."""
+        with contextlib.closing(self._admin_connection()) as connection:
+            headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
+            method, text = ("GET", None) if body is None else ("POST", json.dumps(body).encode())
+            connection.request(method, f"/v2/{operation}", text, headers)
+            reply = connection.getresponse()
+            content = reply.read()
+            assert reply.status == 200, (operation, reply.status, content)
+            return json.loads(content)
+
     def lay_out(self) -> None:
-        """Give a fresh node its role, as Garage's quick start does."""
-        node = self.cli("node", "id", "-q").strip().split("@")[0]
-        self.cli("layout", "assign", "-z", "dc1", "-c", "100G", node)
-        self.cli("layout", "apply", "--version", "1")
+        """Give a fresh node its role."""
+        (node,) = self.asked("GetClusterStatus")["nodes"]
+        role = {"id": node["id"], "zone": "dc1", "capacity": 100 * 10**9, "tags": []}
+        self.asked("UpdateClusterLayout", {"roles": [role]})
+        self.asked("ApplyClusterLayout", {"version": 1})
 
     def create_key(self, name: str) -> Key:
-        """Create an access key that may create buckets. Parses the same output as scripts do."""
-        text = self.cli("key", "create", name)
-        key = Key(_field("Key ID", text), _field("Secret key", text))
-        self.cli("key", "allow", "--create-bucket", name)
-        return key
+        """Create an access key that may create buckets."""
+        key = self.asked("CreateKey", {"name": name, "allow": {"createBucket": True}})
+        return Key(key["accessKeyId"], key["secretAccessKey"])
 
     def log_tail(self) -> str:
         return self.log.read_text(errors="replace")[-4000:]
@@ -183,12 +206,6 @@ def without_secret(node: NodeProcess) -> None:
     lines = node.config.read_text().splitlines()
     node.config.write_text("\n".join(each for each in lines if "rpc_secret" not in each) + "\n")
     node.config.chmod(0o600)
-
-
-def _field(name: str, text: str) -> str:
-    match = re.search(rf"^{name}:\s*(\S+)$", text, re.MULTILINE)
-    assert match is not None, f"no {name!r} in {text}"
-    return match[1]
 
 
 def free_ports(count: int) -> list[int]:

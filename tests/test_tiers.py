@@ -69,7 +69,7 @@ def small_suite(tmp_path):
     """A suite with the real conftest.py and one test in each tier and part."""
     (tmp_path / "tests").mkdir()
     (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
-    for name in ("__init__.py", "conftest.py", "tiers.py", "timing.py"):
+    for name in ("__init__.py", "conftest.py", "process.py", "tiers.py", "timing.py", "waiting.py"):
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
     cases = (f'pytest.param("{name}", marks=pytest.mark.tier("{name}"))' for name in tiers.RULES)
     (tmp_path / "tests" / "test_all.py").write_text(

@@ -7,7 +7,8 @@ import json
 from typing import Any
 from urllib.parse import urlencode
 
-from tests.cluster.processes import ADMIN_TOKEN, ClusterNode
+from tests.cluster.processes import ClusterNode
+from tests.process import ADMIN_TOKEN
 
 
 def call(

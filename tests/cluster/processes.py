@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import http.client
-import json
 import os
 import shutil
 import signal
@@ -18,13 +17,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.machines import Machine, machines
-from tests.process import REGION, Key, NodeProcess, free_ports
+from tests.process import ADMIN_TOKEN, ANSWER_SECONDS_MAX, REGION, Key, NodeProcess, free_ports
 from tests.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
-ANSWER_SECONDS_MAX = 60
 CAPACITY_BYTES = 10**10
-ADMIN_TOKEN = "admin-token-of-a-test"
 
 CONFIG = """\
 metadata_dir = "{directory}/meta"
@@ -42,19 +39,6 @@ s3_region = "{region}"
 api_bind_addr = "{host}:{admin}"
 admin_token = "{token}"
 """
-
-
-def ask_admin(address: str, operation: str, body: object = None) -> Any:
-    """Return the response of an Admin API operation. With a `body`, the request is a POST."""
-    connection = http.client.HTTPConnection(address, timeout=ANSWER_SECONDS_MAX)
-    with contextlib.closing(connection):
-        headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
-        method, text = ("GET", None) if body is None else ("POST", json.dumps(body).encode())
-        connection.request(method, f"/v2/{operation}", text, headers)
-        reply = connection.getresponse()
-        content = reply.read()
-        assert reply.status == 200, (operation, reply.status, content)
-        return json.loads(content)
 
 
 class ClusterNode(NodeProcess):
@@ -153,9 +137,8 @@ class ClusterNode(NodeProcess):
         """Return the number of peers that this node is connected to."""
         return sum(bool(node["isUp"]) for node in self.asked("GetClusterStatus")["nodes"]) - 1
 
-    def asked(self, operation: str, body: object = None) -> Any:
-        """Call this node's Admin API as `ask_admin` does."""
-        return ask_admin(f"{self.machine.host}:{self.admin_port}", operation, body)
+    def _admin_connection(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.machine.host, self.admin_port, ANSWER_SECONDS_MAX)
 
     def _answers(self) -> bool:
         connection = http.client.HTTPConnection(self.host, timeout=5)

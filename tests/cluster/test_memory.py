@@ -14,6 +14,7 @@ from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.cluster.load import BUCKET, Values, Worker, ask, client_of
 from tests.cluster.processes import ClusterNode, process_cluster
 from tests.durability.large_objects import content
+from tests.process import NODE_ENVIRONMENT
 from tests.stored_blocks import pack_bytes
 
 OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 22}
@@ -36,7 +37,8 @@ def stored_bytes(node: ClusterNode) -> int:
 
 
 @pytest.mark.timeout(900)
-def test_a_node_refills_and_is_replaced_under_load(tmp_path: Path) -> None:
+def test_a_node_refills_and_is_replaced_under_load(tmp_path, monkeypatch):
+    monkeypatch.delitem(NODE_ENVIRONMENT, "SSL_CERT_FILE")  # the authorities take memory
     assert TOTAL_BYTES > 1.25 * MEMORY_BYTES
     with process_cluster(tmp_path, count=4) as cluster:
         cluster.start(laid_out=3)

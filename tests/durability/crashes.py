@@ -5,9 +5,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from functools import partial
 
-from tests.cluster.processes import ask_admin
 from tests.durability.load import ABSENT, ValidStates, Writer, listed, settle
 from tests.process import REGION, Key, NodeProcess
 from tests.sigv4 import Client, Signer
@@ -26,13 +24,8 @@ def connect(node: NodeProcess, key: Key) -> Client:
 def start_with_bucket(node: NodeProcess, bucket: str = BUCKET) -> Key:
     """Start a fresh node with a bucket, and return a key that can write to it."""
     node.start()
-    admin = partial(ask_admin, f"127.0.0.1:{node.admin_port}")
-    (shown,) = admin("GetClusterStatus")["nodes"]
-    role = {"id": shown["id"], "zone": "dc1", "capacity": 10**11, "tags": []}
-    admin("UpdateClusterLayout", {"roles": [role]})
-    admin("ApplyClusterLayout", {"version": 1})
-    created = admin("CreateKey", {"name": "writer", "allow": {"createBucket": True}})
-    key = Key(created["accessKeyId"], created["secretAccessKey"])
+    node.lay_out()
+    key = node.create_key("writer")
     client = connect(node, key)
     assert client.call("PUT", bucket).status == 200
     client.close()

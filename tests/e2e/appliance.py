@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import json
 import re
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from tests.e2e.browser import NAME, PASSWORD
-from tests.process import NodeProcess, free_ports
+from tests.process import Key, NodeProcess, free_ports
 from tests.waiting import until
 
 START_SECONDS_MAX = 120
@@ -95,6 +96,12 @@ class Appliance(NodeProcess):
         )
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    def create_key(self, name: str) -> Key:
+        """Create the key with the CLI, because the tests don't know the admin token."""
+        request = json.dumps({"name": name, "allow": {"createBucket": True}})
+        key = json.loads(self.cli("json-api", "CreateKey", request))
+        return Key(key["accessKeyId"], key["secretAccessKey"])
 
     def restart(self) -> None:
         self.stop()

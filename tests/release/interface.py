@@ -18,7 +18,7 @@ from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.log_targets import RELEASED
-from tests.cluster.processes import ADMIN_TOKEN
+from tests.process import ADMIN_TOKEN
 from tests.release.nodes import ROOT, TreeNode, request
 
 PACKAGE = ROOT / "garage_lite"

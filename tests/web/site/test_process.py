@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gzip
+import http.client
 import json
 import shutil
 import signal
@@ -66,6 +67,10 @@ class Site(NodeProcess):
     @property
     def endpoint(self) -> str:
         return f"https://127.0.0.1:{self.s3_port}"
+
+    def _admin_connection(self):
+        context = ssl.create_default_context(cafile=self.certificate)
+        return http.client.HTTPSConnection("127.0.0.1", self.admin_port, context=context)
 
     def _answers(self) -> bool:
         with contextlib.suppress(OSError):
