@@ -16,7 +16,7 @@ OURS = "garage_lite"
 UNUSED = """
     _codecs_cn _codecs_hk _codecs_iso2022 _codecs_jp _codecs_kr _codecs_tw _multibytecodec
     aiodns brotli bz2 curses distutils doctest ensurepip frozenlist._frozenlist gunicorn idlelib
-    lib2to3 lzma pdb pkg_resources pycparser pydoc readline setuptools sqlite3 test tkinter
+    lib2to3 lzma pdb pkg_resources pycparser pydoc readline setuptools test tkinter
     turtle unittest uvloop venv xmlrpc zstandard._cffi zstandard.backend_cffi
 """.split()
 

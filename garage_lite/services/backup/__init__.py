@@ -3,6 +3,7 @@
 The package reaches blocks only through the block store, and finds them by the references in the
 metadata, so a backup does not depend on how the block store arranges its files.
 
+    repository/    the files of a backup, in any destination
     format         the files of a backup folder
     host           locks, mount points and file ownership
     mounts         remembers which disk each backup folder was on

@@ -1,0 +1,14 @@
+"""The files of a backup, in any destination. It knows blobs and rows, but not what they mean.
+
+    root        the root file, which lists the generations
+    keys        the keys of a backup, and the encryption of its files
+    pack        the layout of a pack
+    retention   decides which generations to keep
+    backend     what a destination must be able to do
+    scratch     a temporary database, for what does not fit in memory
+    blobs       reads and adds blobs
+    tables      stores tables of rows in blobs, as changes to the previous generation
+    prune       removes the blobs that no generation needs
+
+The manual's page "Backup format" describes the bytes.
+"""

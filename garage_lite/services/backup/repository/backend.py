@@ -1,0 +1,59 @@
+"""What a backup needs from its destination, and the errors of a backup."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Protocol
+
+from garage_lite.core.errors import NodeError
+from garage_lite.core.ports import Buffer
+
+
+class BackupFailed(NodeError):
+    """The backup, verification or restore failed."""
+
+
+class DestinationFull(BackupFailed):
+    """The destination has no room for a file."""
+
+
+class BackupDamaged(BackupFailed):
+    """Something that the backup needs is missing or altered."""
+
+
+class WrongPassphrase(BackupFailed):
+    """The backup is encrypted, and the passphrase is missing or does not open it."""
+
+
+class Backend(Protocol):
+    """The files of one backup, by their relative names. Every method may raise BackupFailed.
+
+    Nothing that a backend returns is trusted.
+    """
+
+    @property
+    def address(self) -> str:
+        """The destination as the owner names it, without credentials."""
+        ...
+
+    @property
+    def is_offsite(self) -> bool: ...
+
+    async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        """Return up to `length` bytes, or None if there is no such file.
+
+        A destination that is gone or does not respond raises; it never reports a missing file.
+        """
+        ...
+
+    async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        """Create or replace a file atomically. It is durable on return. Raises DestinationFull."""
+        ...
+
+    def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
+        """Yield the name and size of every file at any depth below a directory, in batches."""
+        ...
+
+    async def remove(self, name: str) -> None:
+        """Remove a file, if it exists."""
+        ...

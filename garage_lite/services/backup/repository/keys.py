@@ -1,0 +1,151 @@
+"""The keys of a backup, and the encryption of its files. No I/O.
+
+A random master key is stored in the root file, encrypted with a key that Argon2id derives from the
+passphrase. Two keys are derived from the master key: one for names, and one for NaCl's secretbox.
+
+A pack is encrypted in segments of 64 KiB, so that a range can be read without the rest. The nonce
+of a segment is the first 16 bytes of the pack's name and the segment's number (8 bytes, little
+endian). A segment therefore can't be moved to another place or another file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, NamedTuple
+
+from blake3 import blake3
+from nacl._sodium import ffi
+from nacl.exceptions import CryptoError
+from nacl.pwhash import argon2id
+from nacl.secret import SecretBox
+
+from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
+from garage_lite.core.ports import Buffer
+from garage_lite.core.wire.cipher import NONCE_BYTES, SALSA, TAG_BYTES
+
+SEGMENT_BYTES: Final = 64 * KIB
+SEALED_SEGMENT_BYTES: Final = SEGMENT_BYTES + TAG_BYTES
+KDF_PASSES: Final = 6
+KDF_PASSES_MAX: Final = 32
+KDF_KIB: Final = SLOW_HASH_BYTES // KIB
+Random = Callable[[int], bytes]
+
+
+class WrappedKey(NamedTuple):
+    """The master key, encrypted with the passphrase."""
+
+    passes: int
+    memory_kib: int
+    salt: bytes
+    box: bytes
+
+
+def _passphrase_box(passphrase: str, passes: int, memory_kib: int, salt: bytes) -> SecretBox:
+    return SecretBox(argon2id.kdf(32, passphrase.encode(), salt, passes, memory_kib * KIB))
+
+
+class Keys:
+    """Names and encrypts the files of a backup. Without a master key, nothing is encrypted."""
+
+    def __init__(self, master: bytes | None = None, wrapped: WrappedKey | None = None) -> None:
+        self.wrapped = wrapped
+        self.is_encrypting = master is not None
+        self._name_key = self._box_key = bytes(32)
+        if master is not None:
+            self._name_key = blake3(b"names", key=master).digest()
+            self._box_key = blake3(b"content", key=master).digest()
+
+    @classmethod
+    def new(cls, passphrase: str, random: Random) -> Keys:
+        """Make the keys of a new encrypted backup. This takes a fraction of a second."""
+        master, salt = random(32), random(16)
+        box = _passphrase_box(passphrase, KDF_PASSES, KDF_KIB, salt)
+        sealed = bytes(box.encrypt(master, random(NONCE_BYTES)))
+        return cls(master, WrappedKey(KDF_PASSES, KDF_KIB, salt, sealed))
+
+    @classmethod
+    def unwrap(cls, wrapped: WrappedKey, passphrase: str) -> Keys | None:
+        """Return None if the passphrase is wrong. This takes a fraction of a second."""
+        passes, memory_kib, salt, sealed = wrapped
+        try:
+            master = _passphrase_box(passphrase, passes, memory_kib, salt).decrypt(sealed)
+        except CryptoError:
+            return None
+        return cls(master, wrapped) if len(master) == 32 else None
+
+    def name_of(self, contents: bytes) -> bytes:
+        return blake3(contents, key=self._name_key).digest()
+
+    def seal_message(self, message: bytes, random: Random) -> bytes:
+        return bytes(SecretBox(self._box_key).encrypt(message, random(NONCE_BYTES)))
+
+    def open_message(self, sealed: bytes) -> bytes | None:
+        try:
+            return SecretBox(self._box_key).decrypt(sealed)
+        except CryptoError:
+            return None
+
+    def stored_size(self, size: int) -> int:
+        """Return the size of the file of a pack, which has whole segments if it is encrypted."""
+        return size // SEGMENT_BYTES * SEALED_SEGMENT_BYTES if self.is_encrypting else size
+
+    def plain_size(self, size: int) -> int:
+        return size // SEALED_SEGMENT_BYTES * SEGMENT_BYTES if self.is_encrypting else size
+
+    def stored_range(self, start: int, end: int) -> tuple[int, int]:
+        """Return the offset and length of the part of a file that holds a range of its pack."""
+        if not self.is_encrypting:
+            return start, end - start
+        first, after = start // SEGMENT_BYTES, -(-end // SEGMENT_BYTES)
+        return first * SEALED_SEGMENT_BYTES, (after - first) * SEALED_SEGMENT_BYTES
+
+    def seal(self, name: bytes, parts: Iterable[Buffer]) -> list[Buffer]:
+        """Return the file of a pack. Each part can be freed as soon as the next one is taken."""
+        if not self.is_encrypting:
+            return list(parts)
+        sealed: list[Buffer] = []
+        for number, segment in enumerate(_segments(parts)):
+            box = bytearray(SEALED_SEGMENT_BYTES)
+            source, nonce = ffi.from_buffer(segment), _nonce(name, number)
+            SALSA.seal(ffi.from_buffer(box), source, SEGMENT_BYTES, nonce, self._box_key)
+            sealed.append(box)
+        return sealed
+
+    def open(self, name: bytes, start: int, end: int, stored: bytes) -> memoryview:
+        """Return a range of a pack, given the `stored_range` of its file.
+
+        An altered segment yields zeros, and a short file a short range. The hashes of the blobs
+        reveal both.
+        """
+        if not self.is_encrypting:
+            return memoryview(stored)[: end - start]
+        first, skipped = divmod(start, SEGMENT_BYTES)
+        plain = bytearray(self.plain_size(len(stored)))
+        target, source = ffi.from_buffer(plain), ffi.from_buffer(stored)
+        for at in range(len(plain) // SEGMENT_BYTES):
+            box, nonce = source + at * SEALED_SEGMENT_BYTES, _nonce(name, first + at)
+            SALSA.open(target + at * SEGMENT_BYTES, box, SEALED_SEGMENT_BYTES, nonce, self._box_key)
+        return memoryview(plain)[skipped : skipped + end - start]
+
+
+def _nonce(name: bytes, segment: int) -> bytes:
+    return name[:16] + segment.to_bytes(8, "little")
+
+
+def _segments(parts: Iterable[Buffer]) -> Iterator[Buffer]:
+    """Cut the parts, whose total size must be a multiple of SEGMENT_BYTES, into segments."""
+    begun = bytearray()
+    for part in parts:
+        view = memoryview(part)
+        while view:
+            if not begun and len(view) >= SEGMENT_BYTES:
+                yield view[:SEGMENT_BYTES]
+                view = view[SEGMENT_BYTES:]
+                continue
+            room = SEGMENT_BYTES - len(begun)
+            begun += view[:room]
+            view = view[room:]
+            if len(begun) == SEGMENT_BYTES:
+                yield begun
+                begun = bytearray()
+    assert not begun, "an encrypted pack is padded to whole segments"

@@ -1,0 +1,58 @@
+"""Decides which generations of a backup to keep. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, NamedTuple
+
+COUNT_MAX: Final = 400
+"""The greatest value of each of a policy's numbers."""
+_EPOCH: Final = datetime.date(1970, 1, 1)
+_DAYS_MAX: Final = (datetime.date.max - _EPOCH).days
+
+
+class Retention(NamedTuple):
+    """Keep the `last` newest generations, and the newest one of each of the last so many days,
+    weeks and months (in UTC) that have one."""
+
+    last: int = 3
+    daily: int = 7
+    weekly: int = 4
+    monthly: int = 12
+
+    @property
+    def is_valid(self) -> bool:
+        return self.last >= 1 and all(0 <= count <= COUNT_MAX for count in self)
+
+
+ONLY_THE_LAST: Final = Retention(1, 0, 0, 0)
+"""The policy of a folder that a release without history made."""
+
+
+class Candidate(NamedTuple):
+    made_ms: int
+    is_complete: bool
+
+
+def kept(candidates: Sequence[Candidate], policy: Retention) -> list[int]:
+    """Return the positions of the generations to keep, given all of them, newest first.
+
+    Only complete generations count, so incomplete ones never displace them. An incomplete one is
+    kept while it is among the `last` newest of all. The order is that in which the generations
+    were made, so a wrong clock can't make an older one the newest.
+    """
+    complete = [at for at, each in enumerate(candidates) if each.is_complete]
+    keep = {*range(min(policy.last, len(candidates))), *complete[: policy.last]}
+    periods: list[tuple[int, Callable[[datetime.date], Hashable]]] = [
+        (policy.daily, lambda day: day),
+        (policy.weekly, lambda day: day.isocalendar()[:2]),
+        (policy.monthly, lambda day: (day.year, day.month)),
+    ]
+    for count, period_of in periods:
+        newest: dict[Hashable, int] = {}
+        for at in complete:
+            days = min(max(candidates[at].made_ms // 86_400_000, 0), _DAYS_MAX)
+            newest.setdefault(period_of(_EPOCH + datetime.timedelta(days)), at)
+        keep.update(list(newest.values())[:count])
+    return sorted(keep)

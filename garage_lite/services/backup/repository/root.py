@@ -1,0 +1,176 @@
+"""The root file of a backup, which lists its generations. It is the only file that changes.
+
+    garage-lite backup
+    format 2
+    encryption none             or: encryption argon2id PASSES KIB SALT KEY (both in hex)
+    checksum 41d8...            BLAKE3 of all other lines
+    {...}                       `Root` as JSON; if encrypted, padded, sealed and in base64
+
+The first two lines have this form in every version of the format. The checksum tells a damaged
+file from a wrong passphrase. There are two copies of the file, in case one is damaged.
+
+A run makes its packs durable, then replaces the root, and only then removes what the root no longer
+needs. A crash at any point therefore leaves every generation of the old or the new root whole.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+import re
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, Final, NamedTuple
+
+from blake3 import blake3
+
+from garage_lite.core.limits import KIB, MIB
+from garage_lite.services.backup.repository.keys import (
+    KDF_KIB,
+    KDF_PASSES_MAX,
+    Keys,
+    Random,
+    WrappedKey,
+)
+from garage_lite.services.backup.repository.retention import Candidate, Retention, kept
+
+FORMAT: Final = 2
+ROOT: Final = "garage-lite-backup"
+ROOT_COPY: Final = f"{ROOT}.copy"
+ROOT_BYTES_MAX: Final = 8 * MIB
+_PADDING_BYTES: Final = 16 * KIB
+_VERSION: Final = re.compile(rb"garage-lite backup\nformat (\d{1,9})\n")
+_HEADER: Final = re.compile(
+    rb"garage-lite backup\nformat 2\nencryption "
+    rb"(?:none|argon2id (\d{1,9}) (\d{1,9}) ([0-9a-f]{32}) ([0-9a-f]{144}))\n"
+)
+
+
+class Owner(NamedTuple):
+    """The node that last wrote a backup, and its metadata store, as hex ids."""
+
+    node: str
+    store: str
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The time and the totals of a generation."""
+
+    made_ms: int
+    hostname: str
+    version: str
+    buckets: int
+    objects: int
+    object_bytes: int
+    blocks: int
+    run: int = 0
+    """The run number of the node's schedule for this destination."""
+
+
+@dataclass(frozen=True, slots=True)
+class Generation:
+    """The state of a node or a cluster that one run has stored."""
+
+    summary: Summary
+    manifest: list[str]
+    """The hex hashes of the blobs whose concatenation is the manifest; see `tables.py`."""
+    metadata_bytes: int
+    block_bytes: int
+    lost_blocks: int = 0
+    problems: list[str] = field(default_factory=list)
+    """What the generation lacks, for people to read."""
+    members: list[str] = field(default_factory=list)
+    """The hex ids of the cluster's nodes. It is empty for a single node."""
+    history: dict[str, Any] = field(default_factory=dict)
+    """What tells whether a node has gone back behind this generation."""
+    format1: dict[str, Any] | None = None
+    """For a generation of format 1, which has no manifest: its settings and its pieces."""
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.problems
+
+    @property
+    def size(self) -> int:
+        """The approximate number of bytes that a restore writes."""
+        return self.metadata_bytes + self.block_bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Root:
+    id: str
+    """Random, and the same for as long as the backup exists."""
+    sequence: int
+    """Grows with each write of the root, so that a destination that went back is noticed."""
+    owner: Owner
+    retention: Retention
+    generations: tuple[Generation, ...] = ()
+    """Newest first."""
+
+    def retained(self) -> Root:
+        """Return the root without the generations that its policy does not keep."""
+        old = self.generations
+        candidates = [Candidate(each.summary.made_ms, each.is_complete) for each in old]
+        return replace(self, generations=tuple(old[at] for at in kept(candidates, self.retention)))
+
+
+class SealedRoot(NamedTuple):
+    """A root file whose checksum is right."""
+
+    wrapped: WrappedKey | None
+    body: bytes
+
+
+def format_of(data: bytes) -> int | None:
+    """Return the format version that a root file states, or None if that can't be read."""
+    match = _VERSION.match(data)
+    return None if match is None else int(match[1])
+
+
+def checksum_line(header: bytes, body: bytes) -> bytes:
+    return f"checksum {blake3(header + body).hexdigest()}\n".encode()
+
+
+def encode_root(root: Root, keys: Keys, random: Random) -> bytes:
+    body, encryption = json.dumps(asdict(root)).encode(), "none"
+    if keys.wrapped is not None:
+        passes, memory_kib, salt, box = keys.wrapped
+        encryption = f"argon2id {passes} {memory_kib} {salt.hex()} {box.hex()}"
+        padded = body + b" " * (-len(body) % _PADDING_BYTES)
+        body = base64.b64encode(keys.seal_message(padded, random))
+    header = f"garage-lite backup\nformat {FORMAT}\nencryption {encryption}\n".encode()
+    return header + checksum_line(header, body + b"\n") + body + b"\n"
+
+
+def parse_root(data: bytes) -> SealedRoot | None:
+    """Return None if the file is damaged, or asks for more work than this version ever does."""
+    match = _HEADER.match(data)
+    if match is None:
+        return None
+    checksum, newline, body = data[match.end() :].partition(b"\n")
+    if checksum + newline != checksum_line(match[0], body):
+        return None
+    if match[1] is None:
+        return SealedRoot(None, body)
+    passes, memory_kib = int(match[1]), int(match[2])
+    if not (1 <= passes <= KDF_PASSES_MAX and 8 <= memory_kib <= KDF_KIB):
+        return None
+    salt, box = (bytes.fromhex(each.decode()) for each in (match[3], match[4]))
+    return SealedRoot(WrappedKey(passes, memory_kib, salt, box), body)
+
+
+def open_root(sealed: SealedRoot, keys: Keys) -> Root | None:
+    """Return None if the root was altered."""
+    try:
+        body = keys.open_message(base64.b64decode(sealed.body)) if sealed.wrapped else sealed.body
+        found = json.loads(body or b"")
+        generations = tuple(
+            Generation(**{**each, "summary": Summary(**each["summary"])})
+            for each in found["generations"]
+        )
+        owner, retention = Owner(*found["owner"]), Retention(*found["retention"])
+        root = Root(str(found["id"]), int(found["sequence"]), owner, retention, generations)
+        return root if retention.is_valid else None
+    except (ValueError, TypeError, KeyError, RecursionError, OverflowError, binascii.Error):
+        return None

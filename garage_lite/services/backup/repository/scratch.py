@@ -1,0 +1,64 @@
+"""A temporary database for the lists of a backup, which are too long to keep in memory.
+
+It is one of SQLite's private temporary databases: it is written to disk only when it outgrows its
+cache, its file has no name, and it ends with the connection. Nothing durable depends on it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import Any, Final, TypeVar
+
+from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, KIB
+from garage_lite.services.backup.host import InThread, threads
+from garage_lite.services.backup.repository.backend import BackupFailed
+
+T = TypeVar("T")
+_BATCH_ROWS: Final = 512
+_DISK_ERRORS: Final = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN)
+
+
+class Scratch:
+    """All methods raise BackupFailed if the temporary file can't be written."""
+
+    def __init__(self, db: sqlite3.Connection, run: InThread) -> None:
+        self.db = db
+        """Use it only in a function that `run` calls."""
+        self._run = run
+
+    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Call a function in the database's one thread."""
+        try:
+            return await self._run(function, *arguments)
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode & 0xFF not in _DISK_ERRORS:
+                raise
+            raise BackupFailed(
+                f"The temporary file of the backup can't be written ({error}). Free some space in"
+                " /var/tmp, or set TMPDIR to another folder."
+            ) from error
+
+    def query(self, statement: str, *values: Any) -> Awaitable[list[Any]]:
+        return self.run(lambda: self.db.execute(statement, values).fetchall())
+
+    async def for_each(self, statement: str, values: Iterable[Sequence[Any]]) -> None:
+        await self.run(lambda: self.db.executemany(statement, values).close())
+
+    async def batches(self, statement: str, *values: Any) -> AsyncIterator[list[Any]]:
+        """Yield the rows of a query. The tables that it reads must not change meanwhile."""
+        cursor = await self.run(self.db.execute, statement, values)
+        while rows := await self.run(cursor.fetchmany, _BATCH_ROWS):
+            yield rows
+
+
+@contextlib.asynccontextmanager
+async def open_scratch() -> AsyncIterator[Scratch]:
+    async with threads(1) as (run, stack):
+        db = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+        stack.callback(db.close)
+        cache_kib = BACKUP_SCRATCH_BYTES // KIB
+        # One open transaction, so that pages are written only when the cache is full.
+        db.executescript(f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{cache_kib}; BEGIN")
+        yield Scratch(db, run)
