@@ -45,10 +45,11 @@ from zlib import crc32
 from blake3 import blake3
 
 from garage_lite.core.block.format import StoredBlock, plain_content
-from garage_lite.core.errors import BlockCorrupt, NodeError
+from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Buffer
+from garage_lite.services.backup.repository.backend import BackupFailed as BackupFailed
 
 FORMAT: Final = 1
 INDEX: Final = "garage-lite-backup"
@@ -64,10 +65,6 @@ LOST: Final = 0
 _VERSION: Final = re.compile(rb"garage-lite backup\nformat (\d{1,9})\n")
 _HEADER: Final = re.compile(_VERSION.pattern + rb"node ([0-9a-f]{64})\nstore ([0-9a-f]{32})\n")
 _METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
-
-
-class BackupFailed(NodeError):
-    """The backup, verification or restore failed."""
 
 
 class Owner(NamedTuple):

@@ -1,47 +1,77 @@
-"""Remembers the mount point that each of a node's backup folders was under.
+"""Remembers the mount point that each of a node's backup folders was under, and the root that it
+last wrote to each destination.
 
-That tells a new folder from the empty mount point of an unplugged disk. The record is a small JSON
-file in the metadata directory, so that a backup of a stopped node can keep it too. These functions
-block.
+The first tells a new folder from the empty mount point of an unplugged disk. The second reveals a
+destination that was rolled back. Each record is a small JSON file in the metadata directory, so
+that a backup of a stopped node can keep it too. These functions block.
 """
 
 from __future__ import annotations
 
 import json
 import logging
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeVar
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import MIB
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Seen
 
 log = logging.getLogger(__name__)
 
+T = TypeVar("T")
 FILE_NAME: Final = "backup-mounts.json"
+ROOTS_NAME: Final = "backup-roots.json"
 FOLDERS_MAX: Final = 32
 
 
 def known_mounts(host: Host, metadata_dir: str) -> dict[str, str]:
     """Return the mount points by folder, oldest first."""
-    path = f"{metadata_dir}/{FILE_NAME}"
+    return _read(host, f"{metadata_dir}/{FILE_NAME}", str)
+
+
+def remember_mount(host: Host, metadata_dir: str, folder: str, mount: str) -> None:
+    _remember(host, metadata_dir, FILE_NAME, known_mounts(host, metadata_dir), folder, mount)
+
+
+def known_roots(host: Host, metadata_dir: str) -> dict[str, Seen]:
+    """Return the value of `Claimant.seen`."""
+
+    def parse(value: Any) -> Seen:
+        name, sequence, is_encrypted = value
+        return Seen(str(name), int(sequence), bool(is_encrypted))
+
+    return _read(host, f"{metadata_dir}/{ROOTS_NAME}", parse)
+
+
+def remember_root(host: Host, metadata_dir: str, address: str, seen: Seen) -> None:
+    """Record `Repository.seen` after a commit."""
+    known = known_roots(host, metadata_dir)
+    _remember(host, metadata_dir, ROOTS_NAME, known, address, Seen(*seen))
+
+
+def _read(host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
     try:
         found = json.loads(read_whole(host.files, path, MIB) or b"{}")
-        return {folder: str(mount) for folder, mount in found.items()}
-    except (OSError, ValueError, AttributeError) as error:
+        return {address: parse(value) for address, value in found.items()}
+    except (OSError, ValueError, TypeError, AttributeError, OverflowError) as error:
         log.warning("%s can't be read: %s", path, error)
         return {}
 
 
-def remember_mount(host: Host, metadata_dir: str, folder: str, mount: str) -> None:
-    """Record a folder's mount point. A full or failing disk must not prevent its own backup, so an
-    error is only logged."""
-    known = list(known_mounts(host, metadata_dir).items())
-    if known[-1:] == [(folder, mount)]:
+def _remember(
+    host: Host, metadata_dir: str, name: str, known: Mapping[str, T], address: str, value: T
+) -> None:
+    """A full or failing disk must not prevent its own backup, so an error is only logged."""
+    if list(known.items())[-1:] == [(address, value)]:
         return
-    pairs = [*(pair for pair in known if pair[0] != folder), (folder, mount)][-FOLDERS_MAX:]
+    pairs = [*(pair for pair in known.items() if pair[0] != address), (address, value)]
     try:
-        replace_whole(host.files, metadata_dir, FILE_NAME, json.dumps(dict(pairs)).encode())
+        replace_whole(
+            host.files, metadata_dir, name, json.dumps(dict(pairs[-FOLDERS_MAX:])).encode()
+        )
         if (user := host.user_for(None, [metadata_dir])) is not None:
-            host.give(f"{metadata_dir}/{FILE_NAME}", user, recursive=False)
+            host.give(f"{metadata_dir}/{name}", user, recursive=False)
     except OSError as error:
-        log.warning("%s/%s can't be written: %s", metadata_dir, FILE_NAME, error)
+        log.warning("%s/%s can't be written: %s", metadata_dir, name, error)

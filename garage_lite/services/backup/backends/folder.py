@@ -1,0 +1,280 @@
+"""The files of a backup in a folder.
+
+A disk can be unplugged at any moment, which leaves an empty mount point on another disk. Nothing is
+therefore created in the folder, and no file is reported missing, without first checking that the
+root file is still there.
+
+There are no links, and all names are valid on FAT, exFAT and NTFS.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import re
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from typing import Any, Final, TypeVar
+
+from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
+from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
+from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
+from garage_lite.services.backup.location import Claimant
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+
+T = TypeVar("T")
+DAMAGE_FOUND: Final = "damage-found"
+"""A file that a verification leaves, so that the next run reads everything."""
+_OWN_NAMES: Final = (ROOT, ROOT_COPY, DAMAGE_FOUND, PACKS, INDEXES, "metadata", "blocks")
+_IGNORED: Final = (
+    *("lost+found/", "System Volume Information/", "$RECYCLE.BIN/", ".DS_Store", ".Trash"),
+    *(".fseventsd/", ".Spotlight-V100/", ".TemporaryItems/", ".DocumentRevisions-V100/", "._"),
+    *(".VolumeIcon.icns", "desktop.ini", "Thumbs.db", "LOST.DIR/", "@eaDir/", "#recycle/"),
+    f"{ROOT_COPY}{NEW_SUFFIX}",
+)
+"""The beginnings of the names that an empty folder may have: those that operating systems create,
+and an unfinished first root."""
+_SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
+_HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
+"""A missing directory directly below one of these is probably a disk that is not mounted."""
+_UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR})
+
+
+class FolderBackend:
+    is_offsite = False
+
+    def __init__(self, host: Host, path: str, run: InThread, locks: contextlib.ExitStack) -> None:
+        """`locks` must be closed only after the last call in `run` has ended."""
+        self.address = path
+        self._host, self._files, self._run, self._locks = host, host.files, run, locks
+        self._has_root = False
+        self._durable: set[str] = set()
+        """The subdirectories that are known to survive a power cut."""
+
+    async def _call(self, function: Callable[..., T], *arguments: Any) -> T:
+        def explained() -> T:
+            with self._explaining_errors():
+                return function(*arguments)
+
+        return await self._run(explained)
+
+    @contextlib.contextmanager
+    def _explaining_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if error.errno in NO_SPACE_ERRNOS:
+                raise DestinationFull(
+                    f"The disk of {self.address} is full. Free some space there or use a larger"
+                    " disk."
+                ) from error
+            with contextlib.suppress(OSError):  # the first error is the one to report
+                self._check_present()
+            where = error.filename or self.address
+            raise BackupFailed(f"Can't use {where}: {error.strerror or error}.") from error
+
+    def _path(self, name: str) -> str:
+        return f"{self.address}/{name}".rstrip("/")
+
+    def _check_present(self) -> None:
+        if self._has_root and not any(self._files.exists(self._path(n)) for n in (ROOT, ROOT_COPY)):
+            raise BackupFailed(f"The backup in {self.address} is gone. Was its disk unplugged?")
+
+    # --- the files
+
+    async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        """A range that the disk can't read is empty, and so counts as damaged."""
+        return await self._call(self._read, name, offset, length)
+
+    def _read(self, name: str, offset: int, length: int) -> bytes | None:
+        data: bytes | None
+        try:
+            with contextlib.closing(self._files.open(self._path(name), OpenMode.READ)) as file:
+                data = file.read_at(offset, max(0, min(length, file.size() - offset)))
+        except (FileNotFoundError, NotADirectoryError):
+            self._check_present()
+            return None
+        except OSError as error:
+            if error.errno not in _UNREADABLE:
+                raise
+            self._check_present()
+            data = b""
+        if name in (ROOT, ROOT_COPY):
+            self._has_root = True
+        return data
+
+    async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        await self._call(self._write, name, buffers)
+
+    def _write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        files, path = self._files, self._path(name)
+        temporary, directory = path + NEW_SUFFIX, parent_of(path)
+        self._check_present()
+        if "/" in name and directory not in self._durable:
+            files.make_directory(directory)
+            above = directory
+            for _ in range(name.count("/")):
+                files.sync_directory(above := parent_of(above))
+            self._durable.add(directory)
+        if files.exists(temporary):
+            files.remove(temporary)
+        try:
+            with contextlib.closing(files.open(temporary, OpenMode.CREATE)) as file:
+                file.write_at(0, buffers)
+                file.sync()
+            files.rename(temporary, path)
+        except OSError:
+            with contextlib.suppress(OSError):  # the first error is the one to report
+                files.remove(temporary)
+            raise
+        files.sync_directory(directory)
+        files.uncache(path)
+        if name in (ROOT, ROOT_COPY):
+            self._has_root = True
+
+    async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
+        """Subdirectories that this program did not name are left out."""
+        for each in await self._call(self._directories, directory):
+            if found := await self._call(self._sizes, each):
+                yield found
+
+    def _names(self, directory: str) -> list[str]:
+        try:
+            return self._files.names(self._path(directory))
+        except (FileNotFoundError, NotADirectoryError):
+            self._check_present()
+            return []
+
+    def _directories(self, top: str) -> list[str]:
+        below = filter(_SUBDIRECTORY.fullmatch, self._names(top))
+        return [top, *(f"{top}/{name[:-1]}" for name in below)]
+
+    def _sizes(self, directory: str) -> list[tuple[str, int]]:
+        found = []
+        for name in (f"{directory}/{n}" for n in self._names(directory) if not n.endswith("/")):
+            try:
+                found.append((name, self._files.file_size(self._path(name))))
+            except FileNotFoundError:
+                self._check_present()
+            except OSError as error:
+                if error.errno not in _UNREADABLE:
+                    raise
+                found.append((name, 0))
+        return found
+
+    async def remove(self, name: str) -> None:
+        await self._call(self._remove, name)
+
+    def _remove(self, name: str) -> None:
+        try:
+            self._files.remove(self._path(name))
+        except (FileNotFoundError, NotADirectoryError):
+            self._check_present()
+
+    async def remove_empty_directories(self, top: str) -> None:
+        def remove() -> None:
+            for directory in reversed(self._directories(top)):
+                if self._files.exists(self._path(directory)) and not self._names(directory):
+                    self._files.remove_directory(self._path(directory))
+
+        await self._call(remove)
+
+    # --- opening
+
+    async def exists(self) -> bool:
+        return await self._call(self._files.exists, self.address)
+
+    async def mount_point(self) -> str:
+        def find() -> str:
+            mount = self._host.mount_point(self.address)
+            self._check_present()
+            return mount
+
+        return await self._call(find)
+
+    async def lock_to_read(self) -> None:
+        lock = self._host.lock_folder(self.address, to_write=False)
+        await self._call(self._locks.enter_context, lock)
+
+    async def lock_to_write(self, claimant: Claimant, force: bool) -> None:
+        """Create the folder if it is missing, and lock it.
+
+        `force` accepts a place whose disk does not seem to be mounted.
+        """
+        await self._call(self._lock_to_write, claimant, force)
+
+    def _lock_to_write(self, claimant: Claimant, force: bool) -> None:
+        host, files, path = self._host, self._files, self.address
+        for directory in claimant.directories:
+            if is_within(host.resolve(path), host.resolve(directory)):
+                raise BackupFailed(
+                    f"{path} is inside the node's directory {directory}. Choose another."
+                )
+        if not files.exists(path):
+            self._check_mounted(claimant, force)
+            if not files.exists(parent_of(path)):
+                above = nearest_existing(files, path)
+                is_on_system_disk = host.mount_point(above) in ("/", "/run")
+                is_system = _HOLDS_MOUNTS.fullmatch(above) and is_on_system_disk
+                if not force and (is_system or path in claimant.mounts):
+                    raise BackupFailed(
+                        f"{parent_of(path)} does not exist. Mount its disk, or create the folder"
+                        " first."
+                    )
+                make_directory_durably(files, parent_of(path))
+            files.make_directory(path)
+        self._locks.enter_context(host.lock_folder(path, to_write=True))
+        if not host.may_write(path):
+            raise PermissionError(
+                errno.EACCES, "it is read-only, or this user may not write to it", path
+            )
+
+    def _check_mounted(self, claimant: Claimant, force: bool) -> None:
+        path, before = self.address, claimant.mounts.get(self.address)
+        if not force and before is not None and not is_within(self._host.mount_point(path), before):
+            raise BackupFailed(
+                f"The disk that held {path} is not mounted at {before}. Connect and mount it, or"
+                " pass --force to start a new backup in this place."
+            )
+
+    async def prepare_new(self, claimant: Claimant, force: bool) -> None:
+        """Raise BackupFailed unless a new backup may begin in this folder, which has no root."""
+
+        def prepare() -> None:
+            if foreign := [name for name in self._names("") if not name.startswith(_IGNORED)]:
+                raise BackupFailed(
+                    f"{self.address} is not a Garage Lite backup and is not empty (it holds"
+                    f" {foreign[0]}). Choose a new or empty folder."
+                )
+            self._check_mounted(claimant, force)
+            with contextlib.suppress(PermissionError):  # then this user did not create the folder
+                self._files.sync_directory(parent_of(self.address))
+
+        await self._call(prepare)
+
+    async def keep_owner(self) -> None:
+        """Root may be updating the folder of the node's schedule, which must stay the node's."""
+
+        def keep() -> None:
+            if self._files.exists(self._path(ROOT)):
+                self._locks.enter_context(self._host.keeping_owner(self.address, _OWN_NAMES))
+
+        await self._call(keep)
+
+    async def recover(self) -> None:
+        """Remove the unfinished files of an interrupted run, and make its other files durable."""
+
+        def recover(directory: str) -> None:
+            names = [f"{directory}/{name}" for name in self._names(directory)]
+            for name in names:
+                if name.endswith(NEW_SUFFIX) and name_in(name.removesuffix(NEW_SUFFIX)):
+                    self._remove(name)
+            if names:
+                self._files.sync_directory(self._path(directory))
+
+        for top in (PACKS, INDEXES):
+            for directory in await self._call(self._directories, top):
+                await self._call(recover, directory)
+        await self._call(self._files.sync_directory, self.address)

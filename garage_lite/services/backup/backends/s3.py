@@ -1,0 +1,155 @@
+"""The files of a backup as the objects below a prefix in a bucket of an S3 server."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
+from typing import Final
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.limits import KIB
+from garage_lite.core.ports import Buffer, Clock
+from garage_lite.services.backup.location import Claimant, Location, split_s3_address
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.transfer.client import errors
+from garage_lite.services.transfer.client.backoff import Backoff
+from garage_lite.services.transfer.client.endpoint import Endpoint
+from garage_lite.services.transfer.client.s3 import STALL_SECONDS, S3Client
+from garage_lite.services.transfer.mirror.bandwidth import Pacer
+
+BACKOFF: Final = Backoff(attempts=5)
+_ONCE: Final = Backoff(attempts=1)
+_SLOWEST_BYTES_PER_SECOND: Final = KIB
+"""A response that trickles in more slowly than this counts as stalled."""
+_FULL_CODES: Final = (
+    *("QuotaExceeded", "InsufficientStorage", "StorageFull", "XMinioStorageFull"),
+    *("XMinioAdminBucketQuotaExceeded", "cap_exceeded"),
+)
+_FULL_PHRASES: Final = ("quota is reached", "quota exceeded", "storage cap exceeded")
+
+
+class S3Backend:
+    """Each request is repeated after a temporary failure, also one in the middle of its body."""
+
+    is_offsite = True
+
+    def __init__(self, address: str, client: S3Client, streaming: S3Client) -> None:
+        """`streaming` must not repeat requests by itself."""
+        self.address, self._client, self._streaming = address, client, streaming
+        _, self._bucket, self._prefix = split_s3_address(address)
+        self._pacer: Pacer | None = None
+
+    def pace(self, pacer: Pacer) -> None:
+        self._pacer = pacer
+
+    @contextlib.contextmanager
+    def _explaining_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except errors.RemoteError as error:
+            is_full = error.status == 507 or error.code in _FULL_CODES
+            if is_full or any(phrase in error.message.lower() for phrase in _FULL_PHRASES):
+                raise DestinationFull(
+                    f"{self.address} is full: {error.message} Free some space there or raise its"
+                    " quota."
+                ) from error
+            raise BackupFailed(f"Can't use {self.address}: {error.message}") from error
+
+    async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        with self._explaining_errors():
+            try:
+                return await BACKOFF.run(lambda: self._read(self._prefix + name, offset, length))
+            except errors.BucketMissing:
+                raise
+            except errors.Missing:
+                return None
+            except errors.RequestRejected as error:
+                if error.status != 416:  # The object ends before the range.
+                    raise
+                return b""
+
+    async def _read(self, key: str, offset: int, length: int) -> bytes:
+        parts, size = list[bytes](), 0
+        request = self._streaming.get(self._bucket, key, start=offset, end=offset + max(length, 1))
+        async with request as download:
+            loop = asyncio.get_running_loop()
+            start = loop.time()
+            async for chunk in download.chunks:
+                parts.append(chunk)
+                size += len(chunk)
+                if size > length:
+                    break
+                if loop.time() - start > STALL_SECONDS + size / _SLOWEST_BYTES_PER_SECOND:
+                    host = self._client.endpoint.host
+                    raise errors.Stalled(f"{host} sends less than 1 KiB a second.")
+        return b"".join(parts)[:length]
+
+    async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        async def body() -> AsyncGenerator[Buffer, None]:
+            for buffer in buffers:
+                if self._pacer is None:
+                    yield buffer
+                else:
+                    async for piece in self._pacer.pieces(buffer):  # type: ignore[arg-type]
+                        yield piece
+
+        key, size = self._prefix + name, sum(map(len, buffers))
+        with self._explaining_errors():
+            await BACKOFF.run(
+                lambda: self._streaming.put(self._bucket, key, body() if size else b"", size, {})
+            )
+
+    async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
+        prefix = f"{self._prefix}{directory}/" if directory else self._prefix
+        with self._explaining_errors():
+            async with contextlib.aclosing(
+                self._client.list_objects(self._bucket, prefix)
+            ) as pages:
+                async for page in pages:
+                    yield [(each.key.removeprefix(self._prefix), each.size) for each in page]
+
+    async def remove(self, name: str) -> None:
+        with self._explaining_errors():
+            await self._client.delete(self._bucket, self._prefix + name)
+
+    async def prepare(self, claimant: Claimant, *, create: bool) -> None:
+        """Refuse the claimant's own server, and create the bucket if it is missing and `create`.
+
+        Addresses can't show that a server is this node. Its responses carry its id, though.
+        """
+        with self._explaining_errors():
+            try:
+                headers = await self._client.probe(self._bucket, self._prefix)
+            except errors.BucketMissing as missing:
+                if not create:
+                    raise
+                try:
+                    await self._client.create_bucket(self._bucket)
+                except errors.Denied as denied:
+                    message = f"{missing.message} This key may not create it: {denied.message}"
+                    raise errors.BucketMissing(message) from denied
+                headers = await self._client.probe(self._bucket, self._prefix)
+        nodes = {node[:16] for node in (claimant.owner.node, *claimant.members)}
+        if headers.get("x-amz-id-2") in nodes:
+            raise BackupFailed(
+                f"{self.address} is served by this node or its cluster, so a backup there would be"
+                " lost with it. Choose another server."
+            )
+
+
+@contextlib.asynccontextmanager
+async def open_s3(location: Location, clock: Clock) -> AsyncIterator[S3Backend]:
+    """Raises InvalidArgument if the address or the credentials are unusable."""
+    if location.credentials is None:
+        raise InvalidArgument(
+            f"{location.address} needs an access key. Set BACKUP_ACCESS_KEY_ID and"
+            " BACKUP_SECRET_ACCESS_KEY."
+        )
+    server = split_s3_address(location.address)[0]
+    endpoint = Endpoint(server, *location.credentials, region=location.region or "")
+    async with (
+        S3Client(endpoint, clock, backoff=BACKOFF, stall_s=STALL_SECONDS) as client,
+        S3Client(endpoint, clock, backoff=_ONCE, stall_s=STALL_SECONDS) as streaming,
+    ):
+        yield S3Backend(location.address, client, streaming)

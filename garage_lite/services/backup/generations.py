@@ -1,0 +1,258 @@
+"""Chooses a generation, finds the blobs that generations need, and removes all others."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import logging
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from garage_lite.core.errors import InvalidArgument, StorageFailed
+from garage_lite.core.model.block_lists import decode_page
+from garage_lite.core.model.rowkeys import Table
+from garage_lite.services.backup import format1
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Claimant, Location
+from garage_lite.services.backup.opening import Repository, claim_repository
+from garage_lite.services.backup.repository.backend import (
+    BackupDamaged,
+    BackupFailed,
+    DestinationFull,
+)
+from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter
+from garage_lite.services.backup.repository.prune import prune
+from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
+from garage_lite.services.backup.repository.root import Generation, Root
+from garage_lite.services.backup.repository.tables import Chunk, Row, read_manifest, visit_rows
+
+log = logging.getLogger(__name__)
+
+UNREADABLE_RUNS: Final = "unreadable_runs"
+"""In `Generation.history`: how many runs could not read all of the generation's metadata."""
+UNREADABLE_RUNS_MAX: Final = 3
+"""Pruning waits for this many runs, in case the damage is temporary or the files are put back."""
+_REFERRING: Final = (Table.PAGE, Table.INLINE, Table.K2V_ITEM)
+"""The tables whose rows name blobs."""
+_CHUNKS_MAX: Final = 4096
+"""Generations are marked together until they have this many different chunks."""
+
+
+class DataMissing(BackupFailed):
+    """The backup lacks data, so only a partial restore is possible."""
+
+    def __init__(self, cause: str = "", options: str = "") -> None:
+        """`options` names the command's options that would restore the rest."""
+        super().__init__(f"{cause} {options}".rstrip())
+        self.cause = cause
+
+
+def shown_time(generation: Generation) -> str:
+    return format_utc(generation.summary.made_ms)
+
+
+def format_utc(at_ms: int) -> str:
+
+    try:
+        return f"{datetime.datetime.fromtimestamp(at_ms // 1000, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
+    except (ValueError, OverflowError, OSError):
+        return f"{at_ms} ms after 1970"
+
+
+def choose(
+    root: Root, *, at_ms: int | None = None, last_complete: bool = False, partial: bool = False
+) -> Generation:
+    """Return the newest generation, or the newest one at or before `at_ms`.
+
+    `last_complete` skips incomplete ones, and `partial` accepts one. Raises BackupFailed.
+    """
+    found = list(root.generations)
+    if not found:
+        raise BackupFailed("The first backup has not finished.")
+    if at_ms is not None:
+        earliest = min(found, key=lambda each: each.summary.made_ms)
+        # By time, so that each generation can be chosen even if the clock was once wrong.
+        found = sorted(
+            (each for each in found if each.summary.made_ms <= at_ms),
+            key=lambda each: -each.summary.made_ms,
+        )
+        if not found:
+            raise BackupFailed(
+                f"There is no backup from {format_utc(at_ms)} or earlier. The oldest one is from"
+                f" {shown_time(earliest)}."
+            )
+    complete = next((each for each in found if each.is_complete), None)
+    if last_complete:
+        if complete is None:
+            when = "" if at_ms is None else " from that time or earlier"
+            raise BackupFailed(f"There is no complete backup{when}. Use --partial instead.")
+        return complete
+    chosen = found[0]
+    if not chosen.is_complete and not partial:
+        which = "newest backup" if at_ms is None else f"backup from {shown_time(chosen)}"
+        older = ", or --last-complete for the older, complete one" if complete else ""
+        raise DataMissing(
+            f"The {which} is incomplete. {chosen.problems[0]}. Nothing was changed.",
+            f"Pass --partial to restore everything else{older}.",
+        )
+    return chosen
+
+
+async def settings_of(repository: Repository, generation: Generation) -> dict[str, Any]:
+    """Return what `settings.collect` returned for the generation. Raises BackupDamaged."""
+    if generation.format1 is not None:
+        return format1.parts_of(generation).settings
+    return (await read_manifest(repository.blobs, generation.manifest)).settings
+
+
+async def need_generations(repository: Repository, generations: Sequence[Generation]) -> None:
+    """Make the table `needed` hold exactly the blobs of these generations. Raises BackupDamaged.
+
+    That includes blocks that the node had lost, unless the generation is of format 1.
+    """
+    for causes in (await mark(repository, generations)).values():
+        raise BackupDamaged(causes[0])
+
+
+async def mark(repository: Repository, generations: Sequence[Generation]) -> dict[int, list[str]]:
+    """Like `need_generations`, but continue after damage.
+
+    Return what could not be read, by the position of its generation.
+    """
+    blobs, damage = repository.blobs, dict[int, list[str]]()
+    await blobs.need_nothing()
+    users: dict[Chunk, list[int]] = {}
+    for at, generation in enumerate(generations):
+        try:
+            if generation.format1 is None:
+                for chunk in await _need_chunks(blobs, generation):
+                    users.setdefault(chunk, []).append(at)
+            elif causes := await _need_listed_blocks(repository, generation):
+                damage[at] = causes
+        except BackupDamaged as error:
+            damage[at] = [error.message]
+        if len(users) >= _CHUNKS_MAX or at == len(generations) - 1:
+            for chunk, cause in await _need_referred(blobs, list(users)):
+                for user in users[chunk]:
+                    damage.setdefault(user, []).append(cause)
+            users.clear()
+    return damage
+
+
+async def _need_listed_blocks(repository: Repository, generation: Generation) -> list[str]:
+    causes = []
+    for piece in format1.parts_of(generation).block_list:
+        try:
+            await repository.blobs.need(await format1.listed_blocks(repository, piece))
+        except BackupDamaged as error:
+            causes.append(error.message)
+    return causes
+
+
+async def _need_chunks(blobs: Blobs, generation: Generation) -> list[Chunk]:
+    """Mark the generation's metadata, and return the chunks whose rows name further blobs."""
+    with contextlib.suppress(ValueError, TypeError):  # `read_manifest` reports it
+        await blobs.need([bytes.fromhex(piece) for piece in generation.manifest])
+    tables = (await read_manifest(blobs, generation.manifest)).tables
+    for chunks in tables.values():
+        await blobs.need([blob for each in chunks for blob in (each.base, each.changes) if blob])
+    return [chunk for table in _REFERRING for chunk in tables.get(table, ())]
+
+
+async def _need_referred(blobs: Blobs, chunks: Sequence[Chunk]) -> list[tuple[Chunk, str]]:
+    """Mark the blobs that the rows name. Return each chunk that can't be read, with the cause."""
+
+    async def visit(rows: list[Row]) -> None:
+        await blobs.need(await blobs.run(_referred_blobs, rows))
+
+    with contextlib.suppress(BackupDamaged):
+        await visit_rows(blobs, chunks, visit)
+        return []
+    unreadable = []
+    for chunk in chunks:
+        try:
+            await visit_rows(blobs, [chunk], visit)
+        except BackupDamaged as error:
+            unreadable.append((chunk, error.message))
+    return unreadable
+
+
+def _referred_blobs(rows: Iterable[Row]) -> list[bytes]:
+    found: list[bytes] = []
+    try:
+        for key, value in rows:
+            if not isinstance(value, bytes):
+                found.append(bytes(memoryview(value[0])))
+            elif value and key[0] == Table.PAGE:
+                found += [entry.hash for entry in decode_page(value)]
+    except (StorageFailed, TypeError, LookupError) as error:
+        raise BackupDamaged("a generation's list of blocks is not valid") from error
+    return found
+
+
+async def prune_repository(
+    repository: Repository, writer: BlobWriter, *, rewrite: bool = True
+) -> bool:
+    """Remove what no generation of the root needs. Return False if that had to be put off.
+
+    While a generation's metadata can't be read, any blob may be one of its own, so nothing is
+    removed. After UNREADABLE_RUNS_MAX runs the damage counts as permanent: the generation keeps
+    all that its readable metadata leads to, and no restore could find the rest. Without `rewrite`,
+    nothing is written, as on a full disk.
+    """
+    if repository.is_root_unsure:
+        return False
+    await writer.flush()
+    generations = repository.root.generations
+    damage = await mark(repository, generations)
+    runs = [each.history.get(UNREADABLE_RUNS, 0) for each in generations]
+    counted = [
+        min(count + 1, UNREADABLE_RUNS_MAX) if at in damage else 0 for at, count in enumerate(runs)
+    ]
+    if rewrite and counted != runs:
+        changed = tuple(map(_with_unreadable_runs, generations, counted))
+        await repository.commit(replace(repository.root, generations=changed))
+    if doubted := [at for at in damage if runs[at] < UNREADABLE_RUNS_MAX]:
+        address, cause = repository.location.address, damage[doubted[0]][0]
+        log.warning("nothing is removed from the backup in %s for now: %s", address, cause)
+        if rewrite:
+            await writer.write_index()
+            if any(runs[at] == 0 for at in doubted):
+                await repository.set_damage_found(True)
+        return False
+    await format1.remove_unneeded(repository, generations)
+    await prune(writer, rewrite=rewrite)
+    return True
+
+
+def _with_unreadable_runs(generation: Generation, count: int) -> Generation:
+    history = {name: value for name, value in generation.history.items() if name != UNREADABLE_RUNS}
+    return replace(generation, history=history | ({UNREADABLE_RUNS: count} if count else {}))
+
+
+async def set_retention(
+    host: Host, location: Location, claimant: Claimant, retention: Retention
+) -> Root:
+    """Change the policy, and remove the generations that it does not keep. Return the new root.
+
+    This also works on a full destination. Raises BackupFailed, InvalidArgument.
+    """
+    if not retention.is_valid:
+        raise InvalidArgument(
+            f"A backup keeps at least the last generation, and at most {COUNT_MAX} of each kind."
+        )
+    async with claim_repository(host, location, claimant, create=False) as repository:
+        if len(repository.damaged_roots) == 2:
+            raise BackupDamaged(
+                f"The index of the backup in {location.address} is damaged. Run a backup first."
+            )
+        root = replace(repository.root, retention=retention).retained()
+        await repository.commit(root, make_room=True)
+        async with contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer:
+            try:
+                await prune_repository(repository, writer)
+            except DestinationFull:
+                # Whole packs are removed first. The next run rewrites those that are partly unused.
+                log.info("%s has no room to rewrite its packs", location.address)
+        return repository.root

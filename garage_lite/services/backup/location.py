@@ -1,0 +1,123 @@
+"""Where a backup is, what is needed to reach and open it, and who wants to write it. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote
+from urllib.parse import unquote as unescape
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.normalize import trim, unquote
+
+if TYPE_CHECKING:
+    from garage_lite.services.backup.repository.backend import Backend
+    from garage_lite.services.backup.repository.root import Owner
+    from garage_lite.services.transfer.mirror.bandwidth import Limit
+
+FRIEND: Final = "friend:"
+_PREFIX_BYTES_MAX: Final = 900
+"""S3 allows keys of 1024 bytes, and the names of a backup's files need some of them."""
+_SCHEME: Final = re.compile(r"([a-z][a-z0-9+.-]*)://", re.IGNORECASE)
+_BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
+_FORMS: Final = (
+    "The destination must be an absolute path such as /mnt/disk/backup, an S3 address such as"
+    " https://SERVER/BUCKET/PREFIX, or friend:NAME."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Location:
+    address: str
+    """As `normal_address` returns it."""
+    passphrase: str | None = field(default=None, repr=False)
+    """Opens an encrypted backup. If `must_be_encrypted`, it also protects a new one."""
+    encrypt: bool = False
+    """Create a new backup encrypted, and refuse an existing one that is not."""
+    credentials: tuple[str, str] | None = field(default=None, repr=False)
+    """The access key ID and the secret for an S3 address."""
+    region: str | None = None
+    bandwidth: str = ""
+    """The limit for writing, as for a mirror: "2M", or "2M 08:00-23:00"."""
+    connect: Callable[[], AbstractAsyncContextManager[Backend]] | None = None
+    """Opens the backend of a friend's box."""
+    limits: Sequence[Limit] = ()
+    """Further limits for writing, which the backup shares with other traffic of the node."""
+
+    @property
+    def is_folder(self) -> bool:
+        return self.address.startswith("/")
+
+    @property
+    def must_be_encrypted(self) -> bool:
+        return self.encrypt or not self.is_folder
+
+
+class Seen(NamedTuple):
+    """The root that a node last wrote to a destination."""
+
+    id: str
+    sequence: int
+    is_encrypted: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Claimant:
+    """The node that is about to write a backup."""
+
+    owner: Owner
+    directories: Sequence[str] = ()
+    """The node's metadata and data directories."""
+    mounts: Mapping[str, str] = field(default_factory=dict)
+    """The mount point that each folder was under when the node last used it."""
+    members: Sequence[str] = ()
+    """The hex ids of the cluster's nodes. It is empty for a single node."""
+    seen: Mapping[str, Seen] = field(default_factory=dict)
+    """By address."""
+
+
+def is_remote(text: str) -> bool:
+    """Return whether typed text is meant as something other than a path."""
+    text = unquote(text)
+    return bool(_SCHEME.match(text)) or text.lower().startswith(FRIEND)
+
+
+def normal_address(text: str) -> str:
+    """Return the one spelling of a destination as people type or paste it.
+
+    Raises InvalidArgument, whose message does not repeat the text, since that may hold a secret.
+    """
+    if not text.startswith("/"):  # A folder's name may really end with a space or a quote.
+        text = unquote(text)
+    if text.startswith("/") and "\0" not in text:
+        return "/" + posixpath.normpath(text).lstrip("/")
+    if text.lower().startswith(FRIEND) and (name := trim(text[len(FRIEND) :])):
+        return FRIEND + name
+    scheme = _SCHEME.match(text)
+    if scheme is None or scheme[1].lower() not in ("http", "https"):
+        raise InvalidArgument(_FORMS)
+    server, bucket, prefix = split_s3_address(text)
+    return f"{server}/{bucket}/{quote(prefix)}".rstrip("/")
+
+
+def split_s3_address(address: str) -> tuple[str, str, str]:
+    """Return the server's URL, the bucket, and the prefix, which is empty or ends with a slash.
+
+    Raises InvalidArgument.
+    """
+    from garage_lite.services.transfer.client.endpoint import split_url
+
+    server, path = split_url(address)
+    bucket, *folders = [each for each in unescape(path).split("/") if each] or [""]
+    if not _BUCKET.fullmatch(bucket):
+        raise InvalidArgument(f"The address needs a bucket, as in {server}/BUCKET/PREFIX.")
+    prefix = "".join(f"{each}/" for each in folders)
+    if {".", ".."} & {*folders} or not prefix.isprintable():
+        raise InvalidArgument("The prefix must not have control characters, or . or .. as a part.")
+    if len(prefix.encode()) > _PREFIX_BYTES_MAX:
+        raise InvalidArgument(f"The prefix must not be longer than {_PREFIX_BYTES_MAX} bytes.")
+    return server, bucket, prefix

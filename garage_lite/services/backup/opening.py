@@ -1,0 +1,382 @@
+"""Opens the backup at a location: connects, locks, finds the root and the keys, and loads the
+index. Everything here raises BackupFailed, or InvalidArgument for an unusable location."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.services.backup import format1, roots
+from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend
+from garage_lite.services.backup.backends.lease import LOCK, leased
+from garage_lite.services.backup.backends.pacing import paced
+from garage_lite.services.backup.host import Host, InThread, threads
+from garage_lite.services.backup.location import FRIEND, Claimant, Location, Seen
+from garage_lite.services.backup.repository.backend import (
+    Backend,
+    BackupDamaged,
+    BackupFailed,
+    DestinationFull,
+    WrongPassphrase,
+)
+from garage_lite.services.backup.repository.blobs import READS_MAX, Blobs
+from garage_lite.services.backup.repository.keys import Keys, WrappedKey
+from garage_lite.services.backup.repository.pack import PACKS
+from garage_lite.services.backup.repository.retention import Retention
+from garage_lite.services.backup.repository.root import (
+    ROOT,
+    ROOT_BYTES_MAX,
+    ROOT_COPY,
+    Generation,
+    Root,
+    encode_root,
+)
+from garage_lite.services.backup.repository.scratch import open_scratch
+
+__all__ = [
+    "Claimant",
+    "Description",
+    "NoBackup",
+    "Repository",
+    "claim_repository",
+    "describe",
+    "open_repository",
+]
+
+_COPIES: Final = (ROOT, ROOT_COPY)
+
+
+class NoBackup(BackupFailed):
+    """The location holds no backup."""
+
+
+class _Destination:
+    """The connection to a location, and the root that was last read from it."""
+
+    def __init__(self, host: Host, location: Location, backend: Backend, run: InThread) -> None:
+        self.host, self.location, self.run = host, location, run
+        self.unlimited = backend
+        self.folder = backend if isinstance(backend, FolderBackend) else None
+        self.backend = paced(backend, location, host.clock)
+        self.copies: dict[str, bytes | None] = {}
+        self._unwrap = functools.lru_cache(2)(self._derive_keys)
+
+    def _derive_keys(self, wrapped: WrappedKey) -> Keys | None:
+        return Keys.unwrap(wrapped, self.location.passphrase or "")
+
+    async def read_copies(self) -> dict[str, bytes | None]:
+        found = await gather_or_cancel(self.backend.read(n, 0, ROOT_BYTES_MAX) for n in _COPIES)
+        return dict(zip(_COPIES, found, strict=True))
+
+    async def find_root(self) -> roots.Found | None:
+        self.copies = await self.read_copies()
+        if all(data is None for data in self.copies.values()):
+            return None
+        return await self.run(roots.newest_root, self.copies, self.location, self._unwrap)
+
+    async def intact_root(self) -> roots.Found:
+        found, address = await self.find_root(), self.location.address
+        if found is None:
+            if self.folder is not None and not await self.folder.exists():
+                raise NoBackup(f"{address} does not exist. Is its disk mounted?")
+            raise NoBackup(f"{address} is not a Garage Lite backup: it has no file {ROOT}.")
+        if not found.current:
+            raise roots.both_damaged(address)
+        return found
+
+    async def damage_found(self) -> bool:
+        return await self.backend.read(DAMAGE_FOUND, 0, 1) is not None
+
+
+@contextlib.asynccontextmanager
+async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination]:
+    async with threads(READS_MAX) as (run, locks), contextlib.AsyncExitStack() as stack:
+        backend: Backend
+        if location.connect is not None:
+            backend = await stack.enter_async_context(location.connect())
+        elif location.is_folder:
+            backend = FolderBackend(host, location.address, run, locks)
+        elif location.address.startswith(FRIEND):
+            raise InvalidArgument(f"{location.address} can only be reached through its node.")
+        else:
+            from garage_lite.services.backup.backends.s3 import open_s3
+
+            backend = await stack.enter_async_context(open_s3(location, host.clock))
+        yield _Destination(host, location, backend, run)
+
+
+class Repository:
+    """An open backup."""
+
+    def __init__(self, destination: _Destination, found: roots.Found, blobs: Blobs) -> None:
+        self._destination = destination
+        self.host, self.location, self.run = destination.host, destination.location, destination.run
+        self.backend, self.folder = destination.backend, destination.folder
+        self.root, self.keys, self.blobs = found.root, found.keys, blobs
+        self.damaged_roots = found.damaged
+        """The names of the copies of the root file that are damaged or missing."""
+        self.is_new = False
+        """Whether the backup was created when it was claimed."""
+        self.mount = ""
+        """The mount point that a claimed folder is under."""
+        self._current = found.current
+        self._claimant: Claimant | None = None
+
+    @property
+    def seen(self) -> Seen:
+        """What the node should remember after a commit; see `mounts.remember_root`."""
+        return Seen(self.root.id, self.root.sequence, self.keys.is_encrypting)
+
+    async def has_changed(self) -> bool:
+        """Return whether another writer has been at work. Only a folder's lock prevents that."""
+        destination = self._destination
+        return self.folder is None and await destination.read_copies() != destination.copies
+
+    async def is_being_written(self) -> bool:
+        return self.folder is None and await self.backend.read(LOCK, 0, 1) is not None
+
+    async def commit(self, root: Root, *, make_room: bool = False) -> None:
+        """Replace the root durably, in the claimant's name and with the next sequence.
+
+        With `make_room`, the second copy is given up for a moment if the destination is full.
+        """
+        claimant, entropy = self._claimant, self.host.entropy
+        assert claimant is not None, "the backup was opened only for reading"
+        name = self.root.id or entropy.token(16).hex()
+        seen = _seen(claimant, self.location) or Seen(name, 0)
+        sequence = max(self.root.sequence, seen.sequence if seen.id == name else 0) + 1
+        root = replace(root, id=name, sequence=sequence, owner=claimant.owner)
+        data = await self.run(encode_root, root, self.keys, entropy.token)
+        if len(data) > ROOT_BYTES_MAX:
+            raise BackupFailed(
+                f"The list of generations in {self.location.address} has become too long. Keep"
+                " fewer generations."
+            )
+        if await self.has_changed():
+            raise BackupFailed(
+                f"The backup in {self.location.address} was changed by something else during this"
+                " run, so the run has stopped. Try again."
+            )
+        # The copy that is known to be good is replaced last.
+        first, last = (ROOT, ROOT_COPY) if self._current == [ROOT_COPY] else (ROOT_COPY, ROOT)
+        try:
+            await self._write_copy(first, root, data)
+        except DestinationFull:
+            if not make_room or last not in self._current:
+                raise
+            await self.backend.remove(first)
+            self._destination.copies[first] = None
+            await self._write_copy(first, root, data)
+        try:
+            await self._write_copy(last, root, data)
+        except DestinationFull:
+            if not make_room:
+                raise
+            await self.backend.remove(last)
+            self._destination.copies[last] = None
+            await self._write_copy(last, root, data)
+        self.damaged_roots = []
+
+    async def _write_copy(self, name: str, root: Root, data: bytes) -> None:
+        """One copy is enough for the root to count, so its packs must not be pruned afterwards."""
+        try:
+            await self.backend.write(name, [data])
+        except BaseException as error:
+            self.is_root_unsure |= not isinstance(error, DestinationFull)
+            raise
+        self._current = [*self._current, name] if root is self.root else [name]
+        self.root, self._destination.copies[name] = root, data
+
+    is_root_unsure = False
+    """Whether a commit has failed in a way that may have replaced the root all the same."""
+
+    async def damage_found(self) -> bool:
+        """Return whether damage was found that no run has repaired yet."""
+        return await self._destination.damage_found()
+
+    async def set_damage_found(self, found: bool) -> None:
+        if found == await self.damage_found():
+            return
+        if found:
+            await self.backend.write(DAMAGE_FOUND, [])
+        else:
+            await self.backend.remove(DAMAGE_FOUND)
+
+    async def read_block(self, block: bytes) -> StoredBlock | None:
+        """Return a verified block, or None if the backup has no good copy."""
+        stored = (await self.blobs.find(block)).stored
+        if stored is None and any(each.format1 for each in self.root.generations):
+            with contextlib.suppress(BackupDamaged):
+                return await format1.read_block(self, block)
+        return stored
+
+
+def _seen(claimant: Claimant, location: Location) -> Seen | None:
+    seen = claimant.seen.get(location.address)
+    return None if seen is None else Seen(*seen)
+
+
+def _unfinished(address: str) -> BackupFailed:
+    return BackupFailed(f"The first backup into {address} has not finished.")
+
+
+@contextlib.asynccontextmanager
+async def open_repository(host: Host, location: Location) -> AsyncIterator[Repository]:
+    """Open a backup for reading. It has at least one generation."""
+    async with _connect(host, location) as destination, open_scratch() as scratch:
+        found = await destination.intact_root()
+        if destination.folder is not None:
+            await destination.folder.lock_to_read()
+            found = await destination.intact_root()
+        if not found.root.generations:
+            raise _unfinished(location.address)
+        blobs = Blobs(destination.backend, found.keys, scratch, destination.run)
+        await blobs.load()
+        yield Repository(destination, found, blobs)
+
+
+@contextlib.asynccontextmanager
+async def claim_repository(
+    host: Host,
+    location: Location,
+    claimant: Claimant,
+    *,
+    force: bool = False,
+    create: bool = True,
+    load: bool = True,
+) -> AsyncIterator[Repository]:
+    """Open a backup for writing. With `create`, a new or empty place gets an empty backup.
+
+    `force` accepts a destination that was rolled back or emptied, and an empty folder that was on
+    another disk before. Without `load`, only the root can be used.
+    """
+    async with _connect(host, location) as destination, contextlib.AsyncExitStack() as stack:
+        folder = destination.folder
+        if folder is None:
+            if prepare := getattr(destination.unlimited, "prepare", None):
+                await prepare(claimant, create=create and _can_create(location))
+            # Nothing is written to a destination that is refused, not even the lock.
+            await _accepted_root(destination, claimant, force, create)
+            lock = leased(destination.backend, host, claimant.owner.node)
+            destination.backend = await stack.enter_async_context(lock)
+        else:
+            if not await folder.exists():
+                _check_may_create(location, create)
+            await folder.lock_to_write(claimant, force)
+        found = await _accepted_root(destination, claimant, force, create)
+        is_new = found is None
+        if found is None:
+            keys = Keys()
+            if location.must_be_encrypted:
+                keys = await destination.run(Keys.new, location.passphrase, host.entropy.token)
+            found = roots.Found(Root("", 0, claimant.owner, Retention()), keys, [], [])
+        elif folder is not None:
+            await folder.keep_owner()
+        scratch = await stack.enter_async_context(open_scratch())
+        blobs = Blobs(destination.backend, found.keys, scratch, destination.run)
+        repository = Repository(destination, found, blobs)
+        repository.is_new, repository._claimant = is_new, claimant
+        if is_new:
+            await repository.commit(found.root)
+        if folder is not None:
+            repository.mount = await folder.mount_point()
+            if load and not is_new:
+                await folder.recover()
+        if load:
+            await blobs.load()
+        yield repository
+
+
+def _can_create(location: Location) -> bool:
+    return bool(location.passphrase) or not location.must_be_encrypted
+
+
+def _check_may_create(location: Location, create: bool) -> None:
+    address = location.address
+    if not create and location.is_folder:
+        raise NoBackup(
+            f"The backup folder {address} is missing or empty. Connect and mount its disk."
+        )
+    if not create:
+        raise NoBackup(
+            f"The backup in {address} is gone: its files were deleted there. Get them back if you"
+            " can, or set up the backup again."
+        )
+    if not _can_create(location):
+        raise WrongPassphrase(f"A new encrypted backup in {address} needs a passphrase.")
+
+
+async def _accepted_root(
+    destination: _Destination, claimant: Claimant, force: bool, create: bool
+) -> roots.Found | None:
+    """Return the root if the claimant may replace it, or None if it may start a new backup."""
+    location, found = destination.location, await destination.find_root()
+    if found is not None:
+        roots.check_owner(found.root, claimant, location)
+    else:
+        _check_may_create(location, create)
+        if destination.folder is not None:
+            await destination.folder.prepare_new(claimant, force)
+        elif not force:
+            await _check_no_packs(destination.backend)
+    if not force:
+        roots.check_not_rolled_back(found, _seen(claimant, location), location)
+    return found
+
+
+async def _check_no_packs(backend: Backend) -> None:
+    """A new backup has new keys, and would remove the packs of an earlier one as damaged."""
+    batches = backend.files(PACKS)
+    try:
+        has_packs = bool(await anext(batches, None))
+    finally:
+        if close := getattr(batches, "aclose", None):
+            await close()
+    if has_packs:
+        raise BackupFailed(
+            f"{backend.address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY}"
+            " are missing, and nothing can be read without them. Get them back if you can, or pass"
+            " --force to discard that data and start a new backup."
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Description:
+    """What the root of a backup says."""
+
+    address: str
+    is_encrypted: bool
+    damage_found: bool
+    """Whether a verification has found damage that no run has repaired yet."""
+    root: Root | None
+    """None if the backup is encrypted and no passphrase was given."""
+
+    @property
+    def newest(self) -> Generation:
+        """Raises BackupFailed if there is no generation, or the root could not be opened."""
+        if self.root is None:
+            raise WrongPassphrase(
+                f"The backup in {self.address} is encrypted, and its passphrase is needed."
+            )
+        if not self.root.generations:
+            raise _unfinished(self.address)
+        return self.root.generations[0]
+
+
+async def describe(host: Host, location: Location) -> Description:
+    """Read only the root, without a lock. Raises NoBackup if there is none."""
+    async with _connect(host, location) as destination:
+        root = None
+        try:
+            root = (await destination.intact_root()).root
+        except WrongPassphrase:
+            if location.passphrase:
+                raise
+        is_encrypted = roots.is_encrypted(destination.copies)
+        return Description(location.address, is_encrypted, await destination.damage_found(), root)

@@ -1,0 +1,190 @@
+"""Decides which copy of a backup's root file counts, and whether a node may write there. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from garage_lite.services.backup import format1
+from garage_lite.services.backup.location import Claimant, Location, Seen
+from garage_lite.services.backup.repository.backend import (
+    BackupDamaged,
+    BackupFailed,
+    WrongPassphrase,
+)
+from garage_lite.services.backup.repository.keys import Keys, WrappedKey
+from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
+from garage_lite.services.backup.repository.root import (
+    FORMAT,
+    ROOT,
+    ROOT_COPY,
+    Owner,
+    Root,
+    format_of,
+    open_root,
+    parse_root,
+)
+
+Copies = Mapping[str, bytes | None]
+"""The content of ROOT and of ROOT_COPY, in this order. A missing file has none."""
+_PLAIN_OWNER: Final = re.compile(
+    rb'garage-lite backup\nformat 2\nencryption none\n.{0,300}?"owner": '
+    rb'\["([0-9a-f]{64})", "([0-9a-f]{32})"\]',
+    re.DOTALL,
+)
+
+
+class Found(NamedTuple):
+    root: Root
+    keys: Keys
+    damaged: list[str]
+    """The copies that are damaged or missing. If both are, the root has only its owner."""
+    current: list[str]
+    """The copies that hold this root. After a crash, the other one may be older."""
+
+
+def is_encrypted(copies: Copies) -> bool:
+    return any(_wrapped_key(data) for data in copies.values())
+
+
+def _wrapped_key(data: bytes | None) -> WrappedKey | None:
+    sealed = parse_root(data or b"")
+    return None if sealed is None else sealed.wrapped
+
+
+def both_damaged(address: str) -> BackupDamaged:
+    return BackupDamaged(
+        f"The backup in {address} can't be used: both copies of its index, {ROOT} and"
+        f" {ROOT_COPY}, are damaged or missing."
+    )
+
+
+def newest_root(
+    copies: Copies, location: Location, unwrap: Callable[[WrappedKey], Keys | None]
+) -> Found:
+    """Return the newer one of the intact copies. Raises BackupFailed.
+
+    If one copy is encrypted, a plain one counts as damaged, because anybody could have written it.
+    """
+    address = location.address
+    version = max(format_of(data or b"") or 0 for data in copies.values())
+    if version > FORMAT:
+        raise BackupFailed(
+            f"{address} was written by a newer version of Garage Lite (backup format"
+            f" {version}; this version reads up to {FORMAT}). Install the newer version."
+        )
+    keys = _keys(copies, location, unwrap)
+    decoded = {name: _decode(data or b"", keys) for name, data in copies.items()}
+    good = {name: root for name, root in decoded.items() if root is not None}
+    if not good:
+        return Found(_remains(copies, location, keys), keys, list(copies), [])
+    if location.must_be_encrypted and not keys.is_encrypting:
+        raise BackupFailed(
+            f"The backup in {address} is not encrypted. If you made it with encryption, it has"
+            " been replaced: do not restore it. An existing backup can't be encrypted; choose a"
+            " new or empty place for an encrypted one."
+        )
+    own = next((root.id for root in good.values() if root.id), "")
+    good = {name: root for name, root in good.items() if root.id in (own, "")}
+    # In format 1 there is no sequence, and the first copy counts.
+    root = max(good.values(), key=lambda each: each.sequence)
+    current = [name for name in good if good[name] == root]
+    return Found(root, keys, [name for name in copies if name not in good], current)
+
+
+def _keys(copies: Copies, location: Location, unwrap: Callable[[WrappedKey], Keys | None]) -> Keys:
+    wrapped = [each for each in map(_wrapped_key, copies.values()) if each is not None]
+    if not wrapped:
+        return Keys()
+    if not location.passphrase:
+        raise WrongPassphrase(
+            f"The backup in {location.address} is encrypted, and its passphrase is needed."
+        )
+    for each in wrapped:
+        if (keys := unwrap(each)) is not None:
+            return keys
+    raise WrongPassphrase(
+        f"The passphrase does not open the backup in {location.address}. Check it against the"
+        " recovery sheet."
+    )
+
+
+def _decode(data: bytes, keys: Keys) -> Root | None:
+    sealed = parse_root(data)
+    if sealed is None:
+        return None if keys.is_encrypting else format1.decode_index(data)
+    return open_root(sealed, keys) if sealed.wrapped == keys.wrapped else None
+
+
+def _remains(copies: Copies, location: Location, keys: Keys) -> Root:
+    """Return a root without generations if a damaged copy still names its owner. The next run
+    then starts anew, and reuses the blocks."""
+    if not keys.is_encrypting and not location.must_be_encrypted:
+        for data in filter(None, copies.values()):
+            if match := _PLAIN_OWNER.match(data):
+                return Root("", 0, Owner(match[1].decode(), match[2].decode()), Retention())
+            if owner := format1.owner_of(data):
+                return Root("", 0, owner, ONLY_THE_LAST)
+    raise both_damaged(location.address)
+
+
+def check_owner(root: Root, claimant: Claimant, location: Location) -> None:
+    """Raise BackupFailed unless the backup is that of the claimant or of its cluster."""
+    owner, me, address = root.owner, claimant.owner, location.address
+    members = root.generations[0].members if root.generations else []
+    if (
+        owner == me
+        or owner.node in claimant.members
+        or (me.node in members and owner.node != me.node)
+    ):
+        return
+    place = "a new or empty folder" if location.is_folder else "another destination"
+    if owner.store == me.store:
+        raise BackupFailed(
+            f"{address} holds a backup of this node's data under its earlier id"
+            f" ({owner.node[:16]}; it is now {me.node[:16]}), because its file"
+            f" node_key was lost or replaced. To keep the new id, choose {place}. To"
+            " get the old one back, restore this backup with --into DIR, stop the node, and copy"
+            " node_key and node_key.pub from DIR/meta to its metadata directory."
+        )
+    if owner.node != me.node:
+        raise BackupFailed(
+            f"{address} holds the backup of another node ({owner.node[:16]}; this is"
+            f" {me.node[:16]}). Choose {place}."
+        )
+    raise BackupFailed(
+        f"{address} holds a backup from before this node lost its metadata, and a new backup would"
+        f" replace it. Restore it, or choose {place}."
+    )
+
+
+def check_not_rolled_back(found: Found | None, seen: Seen | None, location: Location) -> None:
+    """Raise BackupFailed if the destination has lost what this node last wrote there.
+
+    A backup with another id is accepted, because disks may take turns at one mount point. An
+    encrypted one can only have been made with the passphrase.
+    """
+    if seen is None:
+        return
+    address = location.address
+    if found is None and not location.is_folder:
+        raise BackupFailed(
+            f"The backup in {address} is gone: its files were deleted there. Get them back if you"
+            " can, or pass --force to start a new backup."
+        )
+    will_encrypt = location.must_be_encrypted if found is None else found.keys.is_encrypting
+    if seen.is_encrypted and not will_encrypt:
+        now = "it is empty" if found is None else "it holds one that is not encrypted"
+        raise BackupFailed(
+            f"{address} held an encrypted backup, but now {now}. It may have been replaced, so"
+            " nothing was written. Use --encrypt with a new or empty folder, or pass --force to"
+            " back up without encryption."
+        )
+    if found is not None and found.root.id == seen.id and found.root.sequence < seen.sequence:
+        raise BackupFailed(
+            f"The backup in {address} was rolled back: it is older than what this node last wrote"
+            f" there (state {found.root.sequence} instead of {seen.sequence}). Its generations can"
+            " still be restored. If you put an older copy there yourself, pass --force to continue"
+            " from it."
+        )
