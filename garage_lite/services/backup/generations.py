@@ -10,9 +10,8 @@ from dataclasses import replace
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, StorageFailed
-from garage_lite.core.model.block_lists import decode_page
-from garage_lite.core.model.rowkeys import Table
 from garage_lite.services.backup import format1
+from garage_lite.services.backup.contents import REFERRING_TABLES, blobs_of
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import Repository, claim_repository
@@ -33,8 +32,6 @@ UNREADABLE_RUNS: Final = "unreadable_runs"
 """In `Generation.history`: how many runs could not read all of the generation's metadata."""
 UNREADABLE_RUNS_MAX: Final = 3
 """Pruning waits for this many runs, in case the damage is temporary or the files are put back."""
-_REFERRING: Final = (Table.PAGE, Table.INLINE, Table.K2V_ITEM)
-"""The tables whose rows name blobs."""
 _CHUNKS_MAX: Final = 4096
 """Generations are marked together until they have this many different chunks."""
 
@@ -157,7 +154,7 @@ async def _need_chunks(blobs: Blobs, generation: Generation) -> list[Chunk]:
     tables = (await read_manifest(blobs, generation.manifest)).tables
     for chunks in tables.values():
         await blobs.need([blob for each in chunks for blob in (each.base, each.changes) if blob])
-    return [chunk for table in _REFERRING for chunk in tables.get(table, ())]
+    return [chunk for table in REFERRING_TABLES for chunk in tables.get(table, ())]
 
 
 async def _need_referred(blobs: Blobs, chunks: Sequence[Chunk]) -> list[tuple[Chunk, str]]:
@@ -179,16 +176,10 @@ async def _need_referred(blobs: Blobs, chunks: Sequence[Chunk]) -> list[tuple[Ch
 
 
 def _referred_blobs(rows: Iterable[Row]) -> list[bytes]:
-    found: list[bytes] = []
     try:
-        for key, value in rows:
-            if not isinstance(value, bytes):
-                found.append(bytes(memoryview(value[0])))
-            elif value and key[0] == Table.PAGE:
-                found += [entry.hash for entry in decode_page(value)]
+        return [bytes(memoryview(blob)) for blob in blobs_of(rows)]
     except (StorageFailed, TypeError, LookupError) as error:
         raise BackupDamaged("a generation's list of blocks is not valid") from error
-    return found
 
 
 async def prune_repository(

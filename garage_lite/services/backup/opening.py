@@ -14,7 +14,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.services.backup import format1, roots
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend
-from garage_lite.services.backup.backends.lease import LOCK, leased
+from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import paced
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, Seen
@@ -137,9 +137,6 @@ class Repository:
         """Return whether another writer has been at work. Only a folder's lock prevents that."""
         destination = self._destination
         return self.folder is None and await destination.read_copies() != destination.copies
-
-    async def is_being_written(self) -> bool:
-        return self.folder is None and await self.backend.read(LOCK, 0, 1) is not None
 
     async def commit(self, root: Root, *, make_room: bool = False) -> None:
         """Replace the root durably, in the claimant's name and with the next sequence.

@@ -1,152 +1,316 @@
-"""Reads every file of a backup and checks it against its hash. It needs no node."""
+"""Checks a backup against its hashes, in full or by a random sample. It needs no node.
+
+Damage that a run can repair is noted in the destination, and the next run then reads everything.
+A run can only copy again what the node still has, so what older generations alone lack is reported
+apart, with advice, and is not noted.
+"""
 
 from __future__ import annotations
 
 import contextlib
-import itertools
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Final
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import Progress
-from garage_lite.core.ids import BlockHash
-from garage_lite.services.backup.create import Report
-from garage_lite.services.backup.folder import Folder, PieceDamaged
-from garage_lite.services.backup.format import LOST, BackupFailed, Generation, Index
-from garage_lite.services.backup.history import HISTORY
-from garage_lite.services.backup.host import Host, InThread, threads
-from garage_lite.services.backup.source import Metadata
+from garage_lite.services.backup import format1
+from garage_lite.services.backup.format1 import stored_blocks as stored_blocks
+from garage_lite.services.backup.generations import mark, shown_time
+from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import Repository, open_repository
+from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
+from garage_lite.services.backup.repository.blobs import Blobs, Range, ranges_of, read_ahead
+from garage_lite.services.backup.repository.root import Generation, Root
+from garage_lite.services.backup.repository.tables import read_manifest
 
 NAMED_MAX: Final = 100
-_BATCH_BLOCKS: Final = 16
+_DRAWS_MAX: Final = 4096
+Report = Callable[[Progress], None]
 
 
 @dataclass(slots=True)
 class Damage:
-    """The damaged and missing files of a backup."""
+    """What is damaged or missing in a backup."""
 
     blocks: int = 0
     metadata: int = 0
-    """Damaged metadata pieces. With any, the generation can't be restored."""
+    """Damaged metadata. With any, the generation can't be restored."""
     indexes: int = 0
+    """The copies of the root, and the index files. Nothing is lost with them."""
+    packs: int = 0
+    """The damaged packs, up to NAMED_MAX, whichever generation needs their content."""
     named: list[str] = field(default_factory=list)
     """Descriptions of the first NAMED_MAX."""
 
     @property
     def count(self) -> int:
-        return self.blocks + self.metadata + self.indexes
+        return max(self.blocks + self.metadata, self.packs) + self.indexes
 
     def name(self, text: str) -> None:
         if len(self.named) < NAMED_MAX and text not in self.named:
             self.named.append(text)
 
+    def add(self, other: Damage) -> None:
+        self.blocks += other.blocks
+        self.metadata += other.metadata
+        for text in other.named:
+            self.name(text)
+
 
 @dataclass(frozen=True, slots=True)
 class Verified:
-    index: Index
+    root: Root
     damage: Damage
-    """The damage to the index and to the newest generation."""
+    """The damage to the files and to the newest generation, which the next run repairs."""
     older_damage: Damage
-    """The damage to the last complete generation, if that is not the newest."""
+    """The damage to all other generations."""
+    advice: list[str]
+    """Which older generations are damaged, and what can be done about them."""
     is_noted: bool
-    """Whether the folder now tells the next run to repair the damage."""
+    """Whether the destination now tells the next run to repair the damage."""
     problems: list[str]
     """What the newest generation lacks, although its files may be intact."""
+    is_encrypted: bool
+    read_bytes: int
 
 
-async def verify(host: Host, path: str, report: Report) -> Verified:
-    """Check a backup. Raises BackupFailed if the folder holds none that can be checked."""
-    folder = Folder(host.files, path)
-    async with threads(1) as (run, locks):
-        with folder.explaining_errors():
-            await run(folder.finished_index)
-            await run(locks.enter_context, host.lock_folder(path, to_write=False))
-            index = await run(folder.finished_index)
-            damage = await check_generation(folder, index.generations[0], run, report)
-            for name in folder.damaged_indexes:
-                damage.indexes += 1
-                damage.name(f"{name} is damaged or missing")
-            older = Damage()
-            for generation in index.generations[1:]:
-                older = await check_generation(folder, generation, run, report)
-            is_noted = bool(damage.count) and await run(_note_damage, folder)
-            newest = index.generations[0]
-            problems = newest.problems
-            if not problems and not damage.metadata and HISTORY not in newest.settings:
-                problems = await run(_unsound_objects, host, folder, newest)
-    return Verified(index, damage, older, is_noted, problems)
+class _Meter:
+    def __init__(self, report: Report, total: int) -> None:
+        self._report, self._total = report, total
+        self._done = self.size = 0
+        self.advance(0, 0)
+
+    def advance(self, blobs: int, size: int) -> None:
+        self._done += blobs
+        self.size += size
+        self._report(Progress("verify", self._done, max(self._total, self._done), self.size))
 
 
-def _unsound_objects(host: Host, folder: Folder, generation: Generation) -> list[str]:
-    """Check the rows of a backup that an older release made without checking them. This blocks.
+async def verify(
+    host: Host, location: Location, report: Report, *, sample_bytes: int | None = None
+) -> Verified:
+    """Check every generation. Raises BackupFailed if there is no backup that can be checked.
+
+    With `sample_bytes`, only about so many bytes of data are read, chosen at random. Files that
+    are missing or have a wrong size are found all the same.
+    """
+    async with open_repository(host, location) as repository:
+        root = repository.root
+        ((total,),) = await repository.blobs.scratch.query("SELECT count(*) FROM blobs")
+        unconverted = 0 if total else root.generations[0].summary.blocks
+        meter = _Meter(report, total + unconverted if sample_bytes is None else 0)
+        damage = await _check_files(repository, meter, sample_bytes)
+        newest, *older = await _check_generations(repository, meter)
+        damage.add(newest)
+        older_damage = Damage()
+        for each in older:
+            older_damage.add(each)
+        if (damage.count or older_damage.count) and await repository.has_changed():
+            raise BackupFailed(
+                f"A backup wrote to {location.address} during the verification. Verify it again."
+            )
+        is_noted = bool(damage.count) and await _note_damage(repository)
+        generation = root.generations[0]
+        problems = generation.problems
+        if generation.format1 and not (problems or generation.history or damage.metadata):
+            problems = await _unsound_objects(repository, generation)
+        advice = _advice(root, older, is_repair_due=bool(damage.count))
+        is_encrypted = repository.keys.is_encrypting
+    return Verified(
+        root, damage, older_damage, advice, is_noted, problems, is_encrypted, meter.size
+    )
+
+
+def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
+    lines = [
+        f"The generation from {shown_time(generation)} "
+        + (
+            "can't be restored, because its metadata is damaged."
+            if damage.metadata
+            else f"lacks data (blocks affected: {damage.blocks}). --partial restores the rest."
+        )
+        for generation, damage in zip(root.generations[1:], older, strict=True)
+        if damage.count
+    ]
+    if lines:
+        repair = (
+            "The next run repairs these as far as the node still has their data."
+            if is_repair_due
+            else "No run can repair these, because the node no longer has their data."
+        )
+        lines.append(
+            f"{repair} If you have a copy of the backup, put its missing files back. Otherwise they"
+            " stay listed until the retention policy removes them; keeping fewer generations does"
+            " that sooner. All other generations are not affected."
+        )
+    return lines
+
+
+async def _note_damage(repository: Repository) -> bool:
+    try:
+        await repository.set_damage_found(True)
+    except BackupFailed:  # the destination is read-only or full
+        return False
+    return True
+
+
+async def _check_files(repository: Repository, meter: _Meter, sample_bytes: int | None) -> Damage:
+    """Read the packs. Their damaged blobs then count as absent."""
+    blobs, damage = repository.blobs, Damage()
+    for name in repository.damaged_roots:
+        damage.indexes += 1
+        damage.name(f"{name} is damaged or missing")
+    if blobs.is_index_damaged:
+        damage.indexes += 1
+        damage.name(f"a file in {pack.INDEXES}/ is damaged or altered")
+    ((size,),) = await blobs.scratch.query("SELECT total(length) FROM blobs")
+    if sample_bytes is None or size <= sample_bytes:
+        await blobs.check(meter.advance, everything=True)
+    else:
+        await _check_sample(repository, meter, sample_bytes)
+        await blobs.check(meter.advance, everything=False)
+    suspect = "SELECT kind, name FROM packs WHERE is_suspect LIMIT ?"
+    for kind, name in await blobs.scratch.query(suspect, NAMED_MAX):
+        damage.packs += 1
+        damage.name(f"{pack.path_of(kind, name)} is damaged or altered")
+    return damage
+
+
+async def _check_sample(repository: Repository, meter: _Meter, sample_bytes: int) -> None:
+    blobs = repository.blobs
+
+    def below(count: int) -> int:
+        return int.from_bytes(repository.host.entropy.token(8)) % count
+
+    async def ranges() -> AsyncIterator[Range]:
+        readable = "FROM packs WHERE contents IS NOT NULL"
+        ((count,),) = await blobs.scratch.query(f"SELECT count(*) {readable}")
+        drawn, size = set[tuple[bytes, int]](), 0
+        for _ in range(_DRAWS_MAX):
+            statement = f"SELECT name, kind, contents {readable} LIMIT 1 OFFSET ?"
+            ((name, kind, contents),) = await blobs.scratch.query(statement, below(count))
+            found = ranges_of(name, kind, pack.entries(contents))
+            if found and (name, at := below(len(found))) not in drawn:
+                drawn.add((name, at))
+                yield found[at]
+                size += sum(entry.length for entry in found[at].entries)
+                if size >= sample_bytes:
+                    return
+
+    async def read(wanted: Range) -> None:
+        if bad := [each.name for each in await blobs.read_range(wanted) if each.stored is None]:
+            await blobs.forget(wanted.pack, bad)
+        meter.advance(len(wanted.entries), sum(entry.length for entry in wanted.entries))
+
+    async with read_ahead(read, ranges()) as results:
+        async for _ in results:
+            pass
+
+
+async def _check_generations(repository: Repository, meter: _Meter) -> list[Damage]:
+    """Return what each generation lacks. Usually one pass shows that none lacks anything."""
+    generations = repository.root.generations
+    whole = [each for each in generations if each.format1 is None and not each.lost_blocks]
+    if await mark(repository, whole) or [True async for _ in repository.blobs.absent()]:
+        whole = []
+    return [
+        Damage() if each in whole else await _lacking(repository, each, meter, read_packs=False)
+        for each in generations
+    ]
+
+
+async def check_generation(
+    repository: Repository, generation: Generation, report: Report
+) -> Damage:
+    """Read all that one generation needs, and leave that in the table `needed`.
+
+    Blocks that the node had lost do not count as damage. Raises BackupFailed.
+    """
+    meter = _Meter(report, generation.summary.blocks)
+    return await _lacking(repository, generation, meter, read_packs=True)
+
+
+async def _lacking(
+    repository: Repository, generation: Generation, meter: _Meter, *, read_packs: bool
+) -> Damage:
+    blobs, damage = repository.blobs, Damage()
+    for cause in (await mark(repository, [generation])).get(0, ()):
+        damage.metadata += 1
+        damage.name(cause)
+    metadata = await _metadata_blobs(blobs, generation)
+    if read_packs:
+        async with blobs.read_needed() as batches:
+            async for batch in batches:
+                meter.advance(len(batch), sum(each.stored.size for each in batch if each.stored))
+                for blob in (each.name for each in batch if each.stored is None):
+                    damage.metadata += blob in metadata
+                    damage.blocks += blob not in metadata
+                    damage.name(await blobs.describe_damage(blob))
+    if generation.format1 is not None:
+        await _check_pieces(repository, generation, meter, damage)
+        return damage
+    absent = 0
+    async for rows in blobs.absent():
+        absent += sum(blob not in metadata for (blob,) in rows)
+        if not damage.metadata and any(blob in metadata for (blob,) in rows):
+            damage.metadata += 1
+            damage.name(f"a file in {pack.PACKS}/ that held metadata is missing or damaged")
+    if absent > generation.lost_blocks:
+        damage.blocks += absent - generation.lost_blocks
+        damage.name(f"a file in {pack.PACKS}/ that held blocks is missing or damaged")
+    return damage
+
+
+async def _metadata_blobs(blobs: Blobs, generation: Generation) -> set[bytes]:
+    if generation.format1 is None:
+        with contextlib.suppress(BackupDamaged):  # `mark` reports it
+            tables = (await read_manifest(blobs, generation.manifest)).tables.values()
+            return {blob for chunks in tables for each in chunks for blob in each[1:] if blob}
+    return set()
+
+
+async def _check_pieces(
+    repository: Repository, generation: Generation, meter: _Meter, damage: Damage
+) -> None:
+    """Read the files of format 1: the metadata, and the blocks that are in no pack."""
+    for pieces in format1.parts_of(generation).metadata.values():
+        for piece in pieces:
+            try:
+                meter.advance(0, len(await format1.read_metadata(repository, piece)))
+            except BackupDamaged as error:
+                damage.metadata += 1
+                damage.name(error.message)
+    async for rows in repository.blobs.absent():
+        for (block,) in rows:
+            try:
+                meter.advance(1, (await format1.read_block(repository, block)).size)
+            except BackupDamaged as error:
+                damage.blocks += 1
+                damage.name(error.message)
+
+
+async def _unsound_objects(repository: Repository, generation: Generation) -> list[str]:
+    """Check the rows of a backup that an older release made without checking them.
 
     The metadata is read from a temporary copy, because its files are memory-mapped.
     """
+    from garage_lite.services.backup.source import Metadata
+
+    host = repository.host
     parent = host.temporary_directory()
     directory = f"{parent}/garage-lite-verify-{host.entropy.token(8).hex()}"
-    with contextlib.ExitStack() as stack:
+    async with threads(1) as (run, stack):
         try:
-            host.files.make_directory(directory)
+            await run(host.files.make_directory, directory)
             stack.callback(remove_snapshot, host.files, directory)
-            for name, pieces in generation.metadata.items():
-                folder.extract(pieces, f"{directory}/{name}")
+            await format1.extract_metadata(repository, generation, host.files, directory)
         except OSError as error:
             raise BackupFailed(
                 f"An older version made this backup. Checking its objects needs a copy of its"
                 f" metadata in {parent}, which failed: {error.strerror}. Set TMPDIR to another"
                 " folder, or update the backup first."
             ) from error
-        return Metadata(host, directory, stack).unsound_objects()
-
-
-def _note_damage(folder: Folder) -> bool:
-    try:
-        folder.set_damage_found(True)
-    except OSError:  # the disk is read-only or full
-        return False
-    return True
-
-
-async def check_generation(
-    folder: Folder, generation: Generation, run: InThread, report: Report
-) -> Damage:
-    """Read all pieces of a generation. Raises BackupFailed, OSError."""
-    damage, pieces = Damage(), generation.metadata_pieces()
-    done, size, total = 0, 0, len(pieces) + generation.summary.blocks
-    is_list_whole = True
-    for piece in pieces:
-        report(Progress("verify", done, total, size))
-        try:
-            size += len(await run(folder.read_metadata, piece))
-        except PieceDamaged as error:
-            damage.metadata += 1
-            damage.name(error.message)
-            is_list_whole = is_list_whole and piece not in generation.block_list
-        done += 1
-    if is_list_whole:
-        async for batch in stored_blocks(folder, generation, run, _BATCH_BLOCKS):
-            size += await run(_check_blocks, folder, batch, damage)
-            done += len(batch)
-            report(Progress("verify", done, total, size))
-    return damage
-
-
-def _check_blocks(folder: Folder, blocks: Sequence[BlockHash], damage: Damage) -> int:
-    size = 0
-    for block in blocks:
-        try:
-            size += folder.read_block(block).size
-        except PieceDamaged as error:
-            damage.blocks += 1
-            damage.name(error.message)
-    return size
-
-
-async def stored_blocks(
-    folder: Folder, generation: Generation, run: InThread, batch_blocks: int
-) -> AsyncIterator[list[BlockHash]]:
-    """Yield, in batches, the blocks that the folder should have for a generation."""
-    blocks = (block for block, size in folder.block_records(generation) if size != LOST)
-    while batch := await run(lambda: list(itertools.islice(blocks, batch_blocks))):
-        yield batch
+        return await run(lambda: Metadata(host, directory, stack).unsound_objects())
