@@ -77,7 +77,7 @@ OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
     "list_volumes": {},
     "attach_volume": {"volume": _VOLUME},
     "format_volume": {"disk": _DISK, "confirmation": _text(r"[a-z0-9]{0,16}")},
-    "detach_volumes": {"keep": _text(r"|[0-9a-f]{16}")},
+    "detach_volumes": {"keep": _text(r"|[0-9a-f]{16}(,[0-9a-f]{16}){0,31}")},
     "inspect_volume": {"volume": _VOLUME},
     "release_volume": {"volume": _VOLUME},
     "ask_clock": {},

@@ -68,11 +68,12 @@ class Volumes:
         return self._attach(uuid, "ext4")
 
     def detach(self, keep: str) -> None:
-        """Unmount and forget every attached volume, connected or not, except the one in `keep`."""
+        """Unmount and forget every attached volume, connected or not, except those whose ids are
+        in `keep`, separated by commas."""
         prefix = systemd_escape(f"{self._disks.mounts}/{BACKUP_MOUNT}")
         for unit in self._system.names(UNITS):
             match = re.fullmatch(re.escape(prefix) + r"([0-9a-f]{16})\.mount", unit)
-            if match is not None and match[1] != keep:
+            if match is not None and match[1] not in keep.split(","):
                 self._disks.run_checked("systemctl", "disable", "--now", unit)
                 self._system.remove(f"{UNITS}/{unit}")
 

@@ -53,7 +53,7 @@ def test_detaching_also_forgets_an_unplugged_disk(box, volumes):
     volumes.attach(first.id)
     volumes.attach(second.id)
     box.unplug("sda")
-    volumes.detach(second.id)
+    volumes.detach(f"{'0' * 16},{second.id}")
     assert [second.id in path for path in box.files] == [True]
     volumes.detach("")
     assert not box.files and box.disks["sdb"].mounted is None
