@@ -9,13 +9,12 @@ therefore either finished, or it can be run again.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from garage_lite.appliance.backup_search import BackupSearch, describe_backup, search
+from garage_lite.appliance.backup_search import BackupSearch
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.core.disk.fs.atomic import read_whole
@@ -27,13 +26,16 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused
-from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.restore import DataMissing, restore
 from garage_lite.services.backup.settings import CONFIG_NAME
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.machine import FoundBackup, RestoreFailure, RestorePlan
+from garage_lite.web.console.state.machine import (
+    BackupAccess,
+    FoundBackup,
+    RestoreFailure,
+    RestorePlan,
+)
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 
 log = logging.getLogger(__name__)
@@ -66,8 +68,10 @@ class BackupRestore:
         return await self._search.find(disk)
 
     async def find_in(self, folder: str) -> list[FoundBackup]:
-        found = await asyncio.to_thread(search, self._files, folder)
-        return found or [await asyncio.to_thread(describe_backup, self._files, folder)]
+        return await self._search.find_in(folder)
+
+    async def generations(self, backup: FoundBackup, access: BackupAccess) -> list[FoundBackup]:
+        return await self._search.generations(backup, access)
 
     def start(self, plan: RestorePlan) -> None:
         if self.progress is None:
@@ -85,6 +89,8 @@ class BackupRestore:
             self._files.sync_directory(self._directory)
 
     async def _run(self, plan: RestorePlan) -> None:
+        from garage_lite.services.backup.restore import DataMissing
+
         try:
             if not await self.commit():
                 await self._restore(plan)
@@ -106,6 +112,9 @@ class BackupRestore:
             log.error("The restore failed: %s", self.failure.message)
 
     async def _restore(self, plan: RestorePlan) -> None:
+        from garage_lite.services.backup.destination import Destination
+        from garage_lite.services.backup.restore import restore
+
         def report(progress: Progress) -> None:
             self.progress = progress
 
@@ -114,12 +123,10 @@ class BackupRestore:
         await asyncio.to_thread(self.discard)
         backup = plan.backup
         destination = Destination(self._restored, plan.into, addresses=self._addresses)
-        async with contextlib.AsyncExitStack() as stack:
-            root = ""
-            if backup.volume:
-                root = await stack.enter_async_context(self._search.mounted(backup.volume))
-            path = f"{root}{backup.path}".rstrip("/")
-            done = await restore(Host(), path, destination, report, partial=plan.partial)
+        async with self._search.located(backup, plan.access) as location:
+            done = await restore(
+                Host(), location, destination, report, partial=plan.partial, at_ms=backup.made_ms
+            )
         if done.missing_blocks or not done.generation.is_complete:
             await self._wizard.save_drafts(incomplete="yes")
         if backup.volume and backup.path.startswith(f"/{BACKUPS}/"):

@@ -1,4 +1,7 @@
-"""Finds backups on the machine's disks, for the wizard. It reads only their indexes."""
+"""Finds backups on the machine's disks, for the wizard, and lists their generations.
+
+It reads only their root files. The backup code is imported when it is first needed.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +15,13 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Files
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume
-from garage_lite.services.backup.folder import describe
-from garage_lite.services.backup.format import INDEX, INDEX_COPY, BackupFailed
-from garage_lite.web.console.state.machine import FoundBackup
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location, normal_address
+from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
 
 log = logging.getLogger(__name__)
 
@@ -30,35 +34,61 @@ _USUAL_NAME: Final = re.compile("garage.*backup", re.IGNORECASE)
 _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 
-def describe_backup(files: Files, path: str) -> FoundBackup:
-    """Describe the backup in a folder, or say why it can't be used. This blocks."""
-    disk = disk_holding(files, path)
-    found = FoundBackup(path, disk=disk, disk_name=model(files, disk))
+async def read_generations(place: FoundBackup, location: Location) -> list[FoundBackup]:
+    """Return the generations of a backup, newest first, or one entry that says why not."""
+    from garage_lite.services.backup.opening import describe
+    from garage_lite.services.backup.repository.backend import WrongPassphrase
+
+    place = FoundBackup(place.path, place.volume, place.disk, place.disk_name)
     try:
-        backup = describe(files, path)
-    except BackupFailed as error:
-        return replace(found, problem=error.message)
-    summary = backup.summary
-    return replace(
-        found,
-        node=backup.node,
-        hostname=summary.hostname,
-        made_ms=summary.made_ms,
-        objects=summary.objects,
-        size=backup.size,
-    )
+        found = await describe(Host(), location)
+    except WrongPassphrase:
+        return [replace(place, is_encrypted=True, needs_passphrase=True)]
+    except GarageLiteError as error:
+        return [replace(place, problem=error.message)]
+    place = replace(place, is_encrypted=found.is_encrypted)
+    if found.root is None:
+        return [replace(place, needs_passphrase=True)]
+    return [
+        replace(
+            place,
+            node=found.root.owner.node,
+            hostname=each.summary.hostname,
+            made_ms=each.summary.made_ms,
+            objects=each.summary.objects,
+            size=each.size,
+            is_complete=each.is_complete,
+            members=len(each.members),
+        )
+        for each in found.root.generations
+    ] or [replace(place, problem=f"The first backup in {place.path} has not finished.")]
 
 
-def search(files: Files, root: str) -> list[FoundBackup]:
-    """Return the backups in `root` and up to DEPTH_MAX levels below it. This blocks."""
+async def _described(places: list[FoundBackup]) -> list[FoundBackup]:
+    """Return the newest generation in each folder."""
+    return [
+        each if each.problem else (await read_generations(each, Location(each.path)))[0]
+        for each in places
+    ]
+
+
+def _folder(files: Files, path: str) -> FoundBackup:
+    disk = disk_holding(files, path)
+    return FoundBackup(path, disk=disk, disk_name=model(files, disk))
+
+
+def _search(files: Files, root: str) -> list[FoundBackup]:
+    """Return the backups' folders in `root` and up to DEPTH_MAX levels below it. This blocks."""
+    from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+
     found: list[FoundBackup] = []
     waiting = deque([(root, 0)])
     for _ in range(DIRECTORIES_MAX):
         if not waiting or len(found) == FOUND_MAX:
             break
         path, depth = waiting.popleft()
-        if any(files.exists(f"{path}/{name}") for name in (INDEX, INDEX_COPY)):
-            found.append(describe_backup(files, path))
+        if any(files.exists(f"{path}/{name}") for name in (ROOT, ROOT_COPY)):
+            found.append(_folder(files, path))
         elif depth < DEPTH_MAX:
             try:
                 names = [name for name in files.names(path) if name.endswith("/")]
@@ -105,14 +135,45 @@ class BackupSearch:
                 found += await self._on_volume(volume)
         if not disk:
             known = {path for volume in volumes for path in volume.mounted_at}
-            found += await asyncio.to_thread(self._on_mounts, known)
+            found += await _described(await asyncio.to_thread(self._on_mounts, known))
         return sorted(found, key=lambda each: -each.made_ms)
+
+    async def find_in(self, folder: str) -> list[FoundBackup]:
+        """Return the backups in or below a folder. If there is none, one entry says why."""
+        found = await asyncio.to_thread(_search, self._files, folder)
+        return await _described(found or [await asyncio.to_thread(_folder, self._files, folder)])
+
+    @contextlib.asynccontextmanager
+    async def located(self, backup: FoundBackup, access: BackupAccess) -> AsyncIterator[Location]:
+        """Yield the location at which a backup can be read. Raises Refused, InvalidArgument."""
+        from garage_lite.services.backup.passphrase import normal_passphrase
+
+        async with contextlib.AsyncExitStack() as stack:
+            address = normal_address(backup.path) if backup.is_offsite else backup.path
+            if backup.volume:
+                root = await stack.enter_async_context(self.mounted(backup.volume))
+                address = f"{root}{address}".rstrip("/")
+            yield Location(
+                address,
+                passphrase=access.passphrase and normal_passphrase(access.passphrase),
+                encrypt=backup.is_encrypted,
+                credentials=access.credentials,
+                region=access.region,
+            )
+
+    async def generations(self, backup: FoundBackup, access: BackupAccess) -> list[FoundBackup]:
+        """Like `read_generations`, at the place of `backup`. Raises Refused."""
+        try:
+            async with self.located(backup, access) as location:
+                return await read_generations(backup, location)
+        except GarageLiteError as error:
+            return [replace(backup, problem=error.message)]
 
     async def _on_volume(self, volume: Volume) -> list[FoundBackup]:
         name = volume.model or volume.label
         try:
             async with self.mounted(volume.id) as root:
-                found = await asyncio.to_thread(search, self._files, root)
+                found = await _described(await asyncio.to_thread(_search, self._files, root))
         except Refused as refused:
             problem = f"{volume.name} can't be mounted: {refused.message}"
             return [FoundBackup("", disk=volume.disk, disk_name=name, problem=problem)]
@@ -133,5 +194,5 @@ class BackupSearch:
             each
             for mount in mounts(self._files)
             if mount.path not in {"/", *known} and not mount.path.startswith(_SYSTEM_PATHS)
-            for each in search(self._files, mount.path)
+            for each in _search(self._files, mount.path)
         ]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -68,6 +69,37 @@ def schedule(page, password=PASSWORD):
     page.locator("dialog .button.primary").click()
 
 
+def read_and_confirm_the_sheet(page):
+    passphrase = page.locator(".sheet .passphrase").inner_text()
+    press(page, "I have my copy")
+    page.get_by_label("Passphrase", exact=True).fill(passphrase.upper())
+    press(page, "Confirm")
+    expect(page.get_by_text("You have not confirmed")).to_be_hidden()
+    return passphrase
+
+
+def enter_passphrase(page, passphrase):
+    page.get_by_label("Passphrase", exact=True).fill(passphrase)
+    press(page, "Next")
+
+
+def expect_restored(page):
+    expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+
+
+def largest_pack(folder):
+    packs = (path for path in folder.glob("packs/**/*") if path.is_file())
+    return max(packs, key=lambda path: path.stat().st_size)
+
+
+def store(box):
+    key = box.create_key("app")
+    with contextlib.closing(boto_client(Site(box.endpoint, key))) as s3:
+        s3.create_bucket(Bucket="photos")
+        s3.put_object(Bucket="photos", Key="cat", Body=CONTENT)
+    return key
+
+
 def restore_into(page, folder):
     page.get_by_role("radio", name="Another folder").check()
     page.locator("[name=folder]").fill(str(folder))
@@ -91,9 +123,57 @@ def download(box, key):
         return s3.get_object(Bucket="photos", Key="cat")["Body"].read()
 
 
+def turn_off(page, destination):
+    destination.get_by_role("button", name="Turn off").click()
+    schedule(page)
+    expect(destination).to_have_count(0)
+
+
+def damage_and_unplug(page, box, machine):
+    (folder,) = machine.disks["sdb"].contents.glob("garage-lite-backups/*")
+    with largest_pack(folder).open("r+b") as pack:
+        pack.seek(1_000_000)
+        pack.write(b"damaged")
+    press(page, "Verify the backup")
+    expect(page.get_by_text("The verification failed")).to_be_visible(**SLOW)
+    disk = machine.unplug("sdb")
+    press(page, "Back up now")
+    expect(page.get_by_text("Connect and mount its disk")).to_be_visible(**SLOW)
+    look(page, "backup-failed")
+    assert not list((box.directory / "srv").iterdir())
+    machine.plug(disk)  # The node notices this, and its run repairs the damage.
+    expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
+    press(page, "Verify the backup")
+    expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
+
+
+def back_up_to_a_folder(page, folder):
+    press(page, "Add a destination")
+    expect(page.get_by_role("radio", name="WD Elements")).to_be_disabled()
+    page.locator("[name=folder]").fill(str(folder))
+    page.get_by_label("Encrypt the backup").uncheck()
+    schedule(page)
+    expect(page.locator("dialog [role=alert]")).to_contain_text("same disk as the data")
+    page.get_by_label("Allow a folder on the same disk").check()
+    schedule(page)
+    destination = page.get_by_role("article", name=str(folder))
+    expect(destination).to_contain_text("Not encrypted")
+    expect(destination).to_contain_text("Last successful backup:", **SLOW)
+    destination.get_by_role("button", name="Change").click()
+    page.get_by_label("Weekly").fill("0")
+    look(page, "backup-settings")
+    schedule(page)
+    expect(destination).to_contain_text("the latest 3 backups, 7 daily, 12 monthly")
+    turn_off(page, destination)
+
+
 @pytest.fixture(scope="module")
 def old(browser, tmp_path_factory):
-    """Set up a box, store an object, and back it up to a disk through the console."""
+    """Set up a box, store an object, and back it up to a disk through the console.
+
+    The disk's backup is encrypted, and its newest generation is of after the object was deleted.
+    The folder `plain` has one generation, without encryption.
+    """
     directory = tmp_path_factory.mktemp("old")
     contents = directory / "usb"
     (contents / "Holidays").mkdir(parents=True)
@@ -103,10 +183,7 @@ def old(browser, tmp_path_factory):
     ):
         watched.tolerated = ["400 (Bad Request)", "403 (Forbidden)"]
         box.set_up(finish=True)
-        key = box.create_key("app")
-        with contextlib.closing(boto_client(Site(box.endpoint, key))) as s3:
-            s3.create_bucket(Bucket="photos")
-            s3.put_object(Bucket="photos", Key="cat", Body=CONTENT)
+        key = store(box)
         log_in(page, box, PASSWORD)
         expect(page.get_by_text("This node has no backup yet")).to_be_visible()
         page.get_by_role("link", name="Backups", exact=True).click()
@@ -116,34 +193,36 @@ def old(browser, tmp_path_factory):
         schedule(page, "not the password")
         expect(page.locator("dialog [role=alert]")).to_be_visible()
         assert machine.disks["sdb"].mounted is None
-        page.get_by_role("radio", name="Folder").check()
-        page.locator("[name=folder]").fill(f"{directory}/here")
         schedule(page)
-        expect(page.locator("dialog [role=alert]")).to_contain_text("same disk as the data")
-        page.get_by_role("radio", name="WD Elements").check()
+        expect(page.locator(".sheet")).to_contain_text("garage-lite-backups/")
+        look(page, "backup-sheet")
+        page.keyboard.press("Escape")
+        press(page, "Confirm the passphrase")
+        page.get_by_label("Passphrase", exact=True).fill("a guess")
+        press(page, "Confirm")
+        expect(page.locator("dialog [role=alert]")).to_be_visible()
+        press(page, "Show the sheet")
         schedule(page)
+        passphrase = read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+        damage_and_unplug(page, box, machine)
+        back_up_to_a_folder(page, directory / "plain")
+        assert machine.disks["sdb"].mounted is not None
 
-        next(contents.glob("*/*/blocks/*/*")).write_bytes(b"damaged")
-        press(page, "Verify the backup")
-        expect(page.get_by_text("The backup is damaged (files affected: 1)")).to_be_visible(**SLOW)
-        disk = machine.unplug("sdb")
+        with contextlib.closing(boto_client(Site(box.endpoint, key))) as s3:
+            s3.delete_object(Bucket="photos", Key="cat")
         press(page, "Back up now")
-        expect(page.get_by_text("Connect and mount its disk")).to_be_visible(**SLOW)
-        look(page, "backup-failed")
-        assert not list((box.directory / "srv").iterdir())
-        machine.plug(disk)  # The node notices this, and its run repairs the damage.
-        expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
-        press(page, "Verify the backup")
-        expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
-
-        press(page, "Turn off backups")
-        schedule(page)
+        page.get_by_text("History: 3 backups").click(**SLOW)
+        expect(page.locator("article li").first).to_contain_text("0 files")
+        look(page, "backup-card")
+        turn_off(page, page.get_by_role("article"))
         expect(page.get_by_text("Scheduled backups are off.")).to_be_visible()
-        assert disk.mounted is None and (contents / "Holidays").exists()
+        assert machine.disks["sdb"].mounted is None and (contents / "Holidays").exists()
         page.reload()
-        expect(page.locator("li", has_text="Turned off backups")).to_be_visible()
-    return SimpleNamespace(contents=contents, key=key)
+        expect(page.locator("li", has_text="Turned off backups")).to_have_count(2)
+    return SimpleNamespace(
+        contents=contents, plain=directory / "plain", key=key, passphrase=passphrase
+    )
 
 
 @pytest.fixture
@@ -168,9 +247,19 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         expect(page.get_by_role("alert")).to_contain_text("holds a Garage Lite backup")
         assert machine.disks["sdb"].file_system == "exfat"
 
-        page.get_by_role("link", name="Restore from a backup disk").click()
-        expect(page.get_by_role("radio", name=re.compile("1 file · .*WD Elements"))).to_be_checked()
+        page.get_by_role("link", name="Restore from a backup").click()
+        expect(page.get_by_role("radio", name=re.compile("Encrypted.*WD Elements"))).to_be_checked()
         press(page, "Next")
+        enter_passphrase(page, PASSWORD)
+        expect(page.get_by_role("alert")).to_contain_text("does not open the backup")
+        picture(page, "restore-passphrase")
+        enter_passphrase(page, f" {old.passphrase.title()} ")
+        expect(page.get_by_role("radio", name=re.compile("0 files.*Newest"))).to_be_checked()
+        page.get_by_text("2 older backups").click()
+        page.get_by_role("radio", name="1 file").first.check()
+        picture(page, "restore-generation")
+        press(page, "Next")
+        assert old.passphrase not in box.config.with_name("setup.json").read_text().lower()
         expect(page.get_by_role("radio", name="WD Elements")).to_have_count(0)
         disk = machine.unplug("sdb")
         page.get_by_role("radio", name="Samsung T7").check()
@@ -178,9 +267,7 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         expect(page.get_by_role("alert")).to_contain_text("disk is not connected", **SLOW)
         machine.plug(disk)
         press(page, "Restore")
-        expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(
-            **SLOW
-        )
+        expect_restored(page)
         assert "/backup-" in disk.mounted
     box.restart()
     wait_for_node(box)
@@ -196,18 +283,22 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
 def test_bad_backups_and_power_cuts(browser, old, new):
     box, machine = new
     contents = machine.unplug("sdb").contents
-    (folder,) = contents.glob("garage-lite-backups/*")
-    newer = shutil.copytree(folder, box.directory / "newer") / "garage-lite-backup"
-    newer.write_bytes(newer.read_bytes().replace(b"format 1", b"format 9"))
-    next(folder.glob("blocks/*/*")).unlink()
+    shutil.rmtree(contents / "garage-lite-backups")
+    folder = shutil.copytree(old.plain, contents / "backups/plain")
+    newer = shutil.copytree(folder, box.directory / "newer")
+    for root in newer.glob("garage-lite-backup*"):
+        root.write_bytes(root.read_bytes().replace(b"format 2", b"format 9"))
+    with largest_pack(folder).open("r+b") as pack:
+        pack.seek(1_000_000)
+        pack.write(b"damaged")
     with opened(browser) as (page, watched):
         watched.tolerated = ["400 (Bad Request)"]
         claim(page, box)
-        page.get_by_role("link", name="Restore from a backup disk").click()
+        page.get_by_role("link", name="Restore from a backup").click()
         for typed, message in (
             ("usb", "starting with /"),
             (contents / "Holidays", "not a Garage Lite backup"),
-            (newer.parent, "newer version"),
+            (newer, "newer version"),
             (contents, None),
         ):
             page.get_by_role("radio", name="Another folder").check()
@@ -224,9 +315,7 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         before = setup.read_bytes()
 
         def cut_power_before_the_commit():
-            expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(
-                **SLOW
-            )
+            expect_restored(page)
             page.goto("about:blank")
             box.kill()
             box.config.rename(f"{box.config}.restored")
@@ -237,7 +326,7 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         restore_into(page, box.storage)
         expect(page.get_by_text("Some data was missing from the backup")).to_be_visible(**SLOW)
         cut_power_before_the_commit()
-        shutil.copytree(old.contents, contents, dirs_exist_ok=True)
+        shutil.copytree(old.plain, folder, dirs_exist_ok=True)
         (box.storage / "meta/restore-in-progress").write_text(f'"{box.storage}/data"\n')
         box.start()
         log_in(page, box, NEW_PASSWORD)
@@ -250,3 +339,48 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         log_in(page, box, NEW_PASSWORD)
         expect(page.get_by_role("heading", name="Overview")).to_be_visible()
     assert download(box, old.key) == CONTENT
+
+
+def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
+    key = node.create_key("backups")
+    with contextlib.closing(boto_client(Site(node.endpoint, key))) as s3:
+        s3.create_bucket(Bucket="offsite")
+
+    def choose_the_server(secret):
+        page.get_by_role("radio", name="S3 server").check()
+        page.get_by_label("Address, with the bucket").fill(f" {node.endpoint}/offsite/home/ ")
+        page.get_by_label("Access key ID").fill(key.id)
+        page.get_by_label("Secret access key").fill(secret)
+
+    with opened(browser) as (page, watched):
+        watched.tolerated = ["400 (Bad Request)"]
+        with running_box(tmp_path / "a") as (first, _), running_box(tmp_path / "b") as (second, _):
+            first.set_up(finish=True)
+            second.set_up("parents", cluster="join", join=first.cli("node", "invite", "-q").strip())
+            app_key = store(first)
+            log_in(page, first, PASSWORD)
+            expect(page.get_by_text("one of its nodes should back it up")).to_be_visible()
+            page.get_by_role("link", name="Backups", exact=True).click()
+            press(page, "Set up backups")
+            choose_the_server(key.secret)
+            schedule(page)
+            expect(page.locator(".sheet")).to_contain_text(key.id)
+            passphrase = read_and_confirm_the_sheet(page)
+            expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+            page.goto("about:blank")
+        with running_box(tmp_path / "new") as (box, _):
+            claim(page, box)
+            page.get_by_role("link", name="Restore from a backup").click()
+            choose_the_server("wrong")
+            press(page, "Next")
+            expect(page.get_by_role("alert")).to_be_visible()
+            look(page, "restore-server")
+            choose_the_server(key.secret)
+            press(page, "Next")
+            enter_passphrase(page, passphrase)
+            expect(page.get_by_text("becomes one new node")).to_be_visible()
+            look(page, "restore-cluster")
+            restore_into(page, box.storage)
+            expect_restored(page)
+            assert download(box, app_key) == CONTENT
+            assert len(json.loads(box.cli("json-api", "GetClusterLayout"))["roles"]) == 1

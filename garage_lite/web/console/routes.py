@@ -38,6 +38,7 @@ from garage_lite.web.console.state.context import Route
 from garage_lite.web.console.wizard import (
     add_disk,
     backup_choice,
+    backup_opening,
     bucket,
     claim,
     cluster,
@@ -48,12 +49,14 @@ from garage_lite.web.console.wizard import (
     storage,
 )
 
-_SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
+_SETUP: Final = (claim, storage, cluster, location, bucket, connect)
+_RESTORE: Final = (backup_choice, backup_opening, restore)
 _OBJECTS: Final = (archive, browse, download, links, move, share, sorted_listing, uploads, versions)
 MODULES: Final = (
     home,
     login,
     *_SETUP,
+    *_RESTORE,
     *_OBJECTS,
     traffic,
     endpoints,

@@ -1,10 +1,12 @@
 """Chooses where scheduled backups go. The Admin API does everything else for backups.
 
-    GET  /api/backup/place      {"sharesDisk"}: whether the scheduled folder is on a data disk
+    GET  /api/backup/places     for each scheduled folder, what is known about its disk
     GET  /api/backup/disks      {"volumes", "disks"}: file systems to use, and disks to format
-    POST /api/backup/schedule   {"password", "intervalSeconds"} and one of {"volume"},
-                                {"disk", "confirmation"} and {"folder", "allowSameDisk"}
-    POST /api/backup/off        {"password"}; also unmounts the backup disk
+    POST /api/backup/schedule   {"password", "intervalSeconds", "encrypt", "passphrase"} and one of
+                                {"volume"}, {"disk", "confirmation"}, {"folder", "allowSameDisk"}
+                                and {"address", "accessKeyId", "secretAccessKey", "region"}
+    POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
+    POST /api/backup/off        {"password", "destination"}; also unmounts its disk
 
 The lists are empty without the privileged service.
 """
@@ -13,20 +15,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
 from aiohttp import web
 
 from garage_lite.core.disk.fs.mounts import disk_holding, shares_disk
-from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import INTERVAL_SECONDS_MAX, INTERVAL_SECONDS_MIN
-from garage_lite.privileged.protocol import Refused, Volume, attached_volume
+from garage_lite.core.text.normalize import plain, trim, unquote
+from garage_lite.privileged.protocol import BACKUPS, Refused, Volume, attached_volume
+from garage_lite.web.admin import operations
+from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.login import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
+
+ENCRYPTED_SUFFIX: Final = "-encrypted"
+"""Ends the folder on a disk, so that the disk can still hold an earlier, unencrypted backup."""
 
 
 def _backups(ctx: RequestContext) -> Backups:
@@ -44,9 +52,18 @@ def _explaining_refusals(ctx: RequestContext) -> Iterator[None]:
         raise AdminError("InvalidRequest", disk_error_text(ctx, refused)) from refused
 
 
-def _folder(ctx: RequestContext) -> str:
-    schedule = _backups(ctx).record.schedule
-    return "" if schedule is None else schedule.folder
+def _folders(ctx: RequestContext) -> list[str]:
+    return [each.address for each in _backups(ctx).record.destinations if each.is_folder]
+
+
+def _attached(ctx: RequestContext) -> set[str]:
+    """Return the ids of the volumes that are destinations."""
+    return {attached_volume(folder) for folder in _folders(ctx)} - {""}
+
+
+def _on_disk(folder: str) -> str:
+    """Return the path of a folder on an attached volume, as another computer shows it."""
+    return f"{BACKUPS}{folder.rpartition(BACKUPS)[2]}"
 
 
 async def _shares_disk(ctx: RequestContext, path: str) -> bool:
@@ -61,10 +78,24 @@ async def _holds_data(ctx: RequestContext, volume: Volume) -> bool:
     ) or any(path.startswith(f"{at}/") for at in volume.mounted_at for path in directories)
 
 
-async def place(ctx: RequestContext) -> web.StreamResponse:
-    folder = _folder(ctx)
-    exists = bool(folder) and await asyncio.to_thread(ctx.console.files.exists, folder)
-    return as_json({"sharesDisk": exists and await _shares_disk(ctx, folder)})
+async def places(ctx: RequestContext) -> web.StreamResponse:
+    names: dict[str, str] = {}
+    if _attached(ctx):
+        with contextlib.suppress(Refused):  # The disks are then shown without their names.
+            volumes = await ctx.console.require_privileged().volumes()
+            names = {each.id: each.model or each.label for each in volumes}
+    exists, found = ctx.console.files.exists, {}
+    for folder in _folders(ctx):
+        volume, earlier = attached_volume(folder), folder.removesuffix(ENCRYPTED_SUFFIX)
+        has_earlier = volume and earlier != folder and await asyncio.to_thread(exists, earlier)
+        is_there = await asyncio.to_thread(exists, folder)
+        found[folder] = {
+            "isDisk": bool(volume),
+            "diskName": names.get(volume),
+            "sharesDisk": is_there and await _shares_disk(ctx, folder),
+            "plainCopy": _on_disk(earlier) if has_earlier else None,
+        }
+    return as_json(found)
 
 
 async def list_disks(ctx: RequestContext) -> web.StreamResponse:
@@ -86,7 +117,7 @@ async def list_disks(ctx: RequestContext) -> web.StreamResponse:
                     "fileSystem": volume.file_system,
                     "label": volume.label,
                     "holdsData": await _holds_data(ctx, volume),
-                    "isCurrent": volume.id == attached_volume(_folder(ctx)),
+                    "isCurrent": volume.id in _attached(ctx),
                 }
                 for volume in volumes
             ],
@@ -109,19 +140,44 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
         raise bad_request("The interval must be between one minute and 366 days.")
     if backups.refusal is not None:
         raise AdminError("InvalidRequest", backups.refusal)
+    wanted = {"add": True, "intervalSeconds": interval_s}
+    if passphrase := trim(str(fields.get("passphrase", ""))):
+        wanted |= {"encrypt": True, "passphrase": passphrase}
+    elif "address" in fields or fields.get("encrypt") is True:
+        wanted |= {"encrypt": True, "generatedPassphrase": backups.new_passphrase()}
     with _explaining_refusals(ctx):
         async with ctx.console.backup_lock:
+            before = {each.address for each in backups.record.destinations}
             try:
-                await backups.set_schedule(await _prepare(ctx, fields), interval_s, False)
-            except GarageLiteError:
+                if "address" in fields:
+                    wanted |= _server(ctx, fields)
+                else:
+                    wanted["destination"] = await _prepare(ctx, fields, "encrypt" in wanted)
+                status = await operations.call(ctx.node.admin, "SetBackupSchedule", wanted)
+            except AdminError:
                 with contextlib.suppress(Refused):  # the first error is the one to report
                     await _detach_others(ctx)
                 raise
             await _detach_others(ctx)
+    for entry in status["destinations"]:
+        if (address := entry["destination"]) not in before:
+            ctx.audited["folder"] = address
+            sheet = None if entry["isPassphraseConfirmed"] else await _sheet(ctx, address)
+            return as_json({"destination": address, "sheet": sheet})
     return as_json({})
 
 
-async def _prepare(ctx: RequestContext, fields: dict[str, Any]) -> str:
+def _server(ctx: RequestContext, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the parameters of SetBackupSchedule that describe an S3 server."""
+    address = plain(unquote(str(fields["address"])))
+    if not re.match(r"(?i)https?://", address):
+        raise AdminError("InvalidRequest", ctx.t("restore.no_address"))
+    names = ("accessKeyId", "secretAccessKey", "region")
+    typed = {name: trim(str(fields.get(name, ""))) for name in names}
+    return {"destination": address} | {name: text for name, text in typed.items() if text}
+
+
+async def _prepare(ctx: RequestContext, fields: dict[str, Any], encrypt: bool) -> str:
     """Mount the chosen disk if there is one, and return the folder. Raises Refused, AdminError."""
     privileged = ctx.console.require_privileged
     if "volume" in fields:
@@ -134,40 +190,68 @@ async def _prepare(ctx: RequestContext, fields: dict[str, Any]) -> str:
         name = typed if str(fields["disk"]).partition("-")[0] == typed else ""
         done = await privileged().call("format_volume", disk=fields["disk"], confirmation=name)
     else:
-        folder = str(fields.get("folder", "")).strip()
+        folder = unquote(str(fields.get("folder", "")))
         if not folder.startswith("/") or not folder.isprintable():
             raise AdminError("InvalidRequest", ctx.t("storage.no_path"))
-        is_accepted = fields.get("allowSameDisk") is True or folder == _folder(ctx)
+        is_accepted = fields.get("allowSameDisk") is True or folder in _folders(ctx)
         if not is_accepted and await _shares_disk(ctx, folder):
             raise AdminError("InvalidRequest", ctx.t("backup.same_disk_refused"))
         return folder
     # One folder for each node, so that a disk can also hold the backups of other nodes.
-    return f"{done['path']}/{ctx.node.admin.facts.node.hex()[:16]}"
+    return f"{done['path']}/{ctx.node.admin.facts.node.hex()[:16]}{ENCRYPTED_SUFFIX * encrypt}"
 
 
 async def _detach_others(ctx: RequestContext) -> None:
-    """Unmount the backup disks that the schedule does not use. Raises Refused."""
+    """Unmount the backup disks that are no destinations. Raises Refused."""
     try:
         await ctx.console.require_privileged().call(
-            "detach_volumes", keep=attached_volume(_folder(ctx))
+            "detach_volumes", keep=",".join(sorted(_attached(ctx)))
         )
     except Refused as refused:
         if refused.code != "absent":
             raise
 
 
+async def _destination(ctx: RequestContext) -> str:
+    """Check the request's password, and return its destination. Raises AdminError."""
+    fields = await ctx.json()
+    await require_password(ctx, str(fields.get("password", "")))
+    address = str(fields.get("destination"))
+    if _backups(ctx).record.find(address) is None:
+        raise AdminError("InvalidRequest", ctx.t("destination.unknown"))
+    ctx.audited["folder"] = address
+    return address
+
+
+async def _sheet(ctx: RequestContext, address: str) -> dict[str, Any]:
+    admin = ctx.node.admin
+    return {
+        "name": display_name(admin, admin.facts.node),
+        "isCluster": len(admin.layout.history.current.roles) > 1,
+        "passphrase": _backups(ctx).passphrase_of(address),
+        "folderOnDisk": _on_disk(address)
+        if address[0] == "/" and attached_volume(address)
+        else None,
+    }
+
+
+async def show_sheet(ctx: RequestContext) -> web.StreamResponse:
+    return as_json(await _sheet(ctx, await _destination(ctx)))
+
+
 async def switch_off(ctx: RequestContext) -> web.StreamResponse:
-    await require_password(ctx, str((await ctx.json()).get("password", "")))
+    address = await _destination(ctx)
     with _explaining_refusals(ctx):
         async with ctx.console.backup_lock:
-            await _backups(ctx).clear_schedule()
+            await _backups(ctx).clear_schedule(address)
             await _detach_others(ctx)
     return as_json({})
 
 
 ROUTES: Final = (
-    Route("GET", "/api/backup/place", place),
+    Route("GET", "/api/backup/places", places),
     Route("GET", "/api/backup/disks", list_disks),
     Route("POST", "/api/backup/schedule", set_schedule),
+    Route("POST", "/api/backup/sheet", show_sheet),
     Route("POST", "/api/backup/off", switch_off),
 )

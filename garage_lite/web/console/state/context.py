@@ -37,7 +37,7 @@ from garage_lite.web.console.auth.audit import AuditLog
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.auth.rate_limit import LoginRateLimiter
 from garage_lite.web.console.auth.sessions import LoginSession
-from garage_lite.web.console.state.machine import Machine
+from garage_lite.web.console.state.machine import Machine, OpenedBackup
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
 from garage_lite.web.i18n import request_language, translate
@@ -107,6 +107,8 @@ class Console:
         """The setup wizard's progress, or None if the node has its own configuration file."""
         self.machine: Machine | None = None
         """The machine that the wizard sets up."""
+        self.opened_backup: OpenedBackup | None = None
+        """The backup that the wizard is about to restore."""
         self.privileged: PrivilegedClient | None = None
         """The client of the privileged service, which performs actions that need root. None unless
         the node is an appliance."""
@@ -120,7 +122,7 @@ class Console:
         self.update_lock = asyncio.Lock()
         """Held while an update is being received or installed."""
         self.backup_lock = asyncio.Lock()
-        """Held while the place of the scheduled backups changes."""
+        """Held while a destination of the scheduled backups changes."""
         self.staged_package = StagedPackage(files, directory)
         """The location where a new package waits for the privileged service to install it."""
         self.verified_version = ""

@@ -61,10 +61,11 @@ class SetupPlan:
 
 @dataclass(frozen=True, slots=True)
 class FoundBackup:
-    """A backup that the wizard can offer, or a place that looks like one but can't be used."""
+    """One generation of a backup, or a place that looks like a backup but can't be used yet."""
 
     path: str
-    """The folder. With a `volume`, the path starts at that file system's root."""
+    """The folder or the off-site address. With a `volume`, the path starts at that file system's
+    root."""
     volume: str = ""
     """The id of the volume, if the privileged service makes it available."""
     disk: str = ""
@@ -79,6 +80,35 @@ class FoundBackup:
     """Why the backup can't be restored, as a sentence."""
     is_locked: bool = False
     """Whether the folder belongs to another user id until its volume is attached."""
+    is_encrypted: bool = False
+    needs_passphrase: bool = False
+    """Whether nothing is known of its contents, because the passphrase is missing or wrong."""
+    is_complete: bool = True
+    members: int = 0
+    """The number of nodes of the cluster that was backed up, or 0 for a single node."""
+
+    @property
+    def is_offsite(self) -> bool:
+        return bool(self.path) and not self.path.startswith("/")
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class BackupAccess:
+    """The secrets that open a backup. The wizard keeps them only in memory."""
+
+    passphrase: str | None = None
+    credentials: tuple[str, str] | None = None
+    """The id and the secret of an S3 access key."""
+    region: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedBackup:
+    """The backup that the owner has chosen in the wizard."""
+
+    access: BackupAccess
+    generations: list[FoundBackup]
+    """Newest first. While the passphrase is needed, one entry describes the place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +117,7 @@ class RestorePlan:
     into: str
     partial: bool
     """Whether to accept a backup that lacks data."""
+    access: BackupAccess = BackupAccess()
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +140,11 @@ class Restorer(Protocol):
 
     async def find_in(self, folder: str) -> list[FoundBackup]:
         """Return the backups in or below a folder. If there is none, one entry says why."""
+        ...
+
+    async def generations(self, backup: FoundBackup, access: BackupAccess) -> list[FoundBackup]:
+        """Return the generations at the place of `backup`, newest first. If they can't be read,
+        one entry says why. Raises Refused."""
         ...
 
     def start(self, plan: RestorePlan) -> None:

@@ -1,18 +1,18 @@
-"""The first page of a restore: choose a backup on a connected disk, or in a typed folder."""
+"""The first page of a restore: choose a backup on a disk, in a folder or on an S3 server."""
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict
+import re
+from collections.abc import Mapping
 from html import escape
 from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.text.normalize import unquote
+from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import FoundBackup
+from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
 from garage_lite.web.console.state.page import (
     button,
     disk_error_text,
@@ -21,48 +21,36 @@ from garage_lite.web.console.state.page import (
     notice,
     see_other,
 )
-from garage_lite.web.console.state.wizard_state import RESTORE_PAGE, WizardProgress
+from garage_lite.web.console.wizard.backup_opening import (
+    CHOICE_PAGE,
+    VERBATIM,
+    chosen_backup,
+    proceed,
+    summary,
+)
 from garage_lite.web.console.wizard.steps import step
-from garage_lite.web.i18n import size_text, time_text
 
-PATH: Final = "/setup/backup"
-OTHER: Final = "other"
-
-
-def chosen_backup(progress: WizardProgress) -> FoundBackup | None:
-    text = progress.drafts.get("backup")
-    return FoundBackup(**json.loads(text)) if text else None
-
-
-def summary(ctx: RequestContext, backup: FoundBackup) -> str:
-    """Return the markup that says whose backup it is, and its date, size and place."""
-    t = ctx.t
-    lines = [f"<strong>{escape(backup.disk_name or backup.disk or backup.path)}</strong>"]
-    if backup.is_locked and backup.volume:
-        lines.append(f"<span>{escape(t('restore.locked'))}</span>")
-    elif backup.problem:
-        lines.append(f'<span class="error">{escape(ctx.message(backup.problem))}</span>')
-    else:
-        when = time_text(ctx.language, backup.made_ms)
-        size = size_text(ctx.language, backup.size)
-        whose = t("restore.whose", name=backup.hostname, node=backup.node[:8])
-        place = " · ".join(filter(None, (backup.disk_name, backup.path)))
-        lines = [
-            f"<strong>{escape(whose)}</strong>",
-            f"<span>{escape(t('restore.contents', when=when, n=backup.objects, size=size))}</span>",
-            f'<span class="soft mono">{escape(place)}</span>',
-        ]
-    return f'<span class="stack tight">{"".join(lines)}</span>'
+PATH: Final = CHOICE_PAGE
+OTHER, SERVER = "other", "server"
 
 
 @step("storage")
 async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     choice, folder = fields.get("backup", OTHER), unquote(fields.get("folder", ""))
+    access = BackupAccess()
     try:
-        if choice == OTHER:
+        if choice == SERVER:
+            address = plain(unquote(fields.get("address", "")))
+            key = plain(unquote(fields.get("key", ""))), trim(fields.get("secret", ""))
+            if not all(key) or not re.match(r"(?i)https?://", address):
+                wrong = ctx.t("restore.no_key" if not all(key) else "restore.no_address")
+                return await _page(ctx, wrong, fields)
+            access = BackupAccess(credentials=key, region=plain(fields.get("region", "")) or None)
+            found = [FoundBackup(address)]
+        elif choice == OTHER:
             if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
-                return await _page(ctx, ctx.t("storage.no_path"), folder)
+                return await _page(ctx, ctx.t("storage.no_path"), fields)
             found = await ctx.machine.restorer.find_in(folder.rstrip("/") or "/")
         elif choice.startswith(":/") and choice.isprintable():
             found = await ctx.machine.restorer.find_in(choice[1:])
@@ -73,21 +61,20 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
         if found[0].is_locked and found[0].volume and ctx.console.privileged is not None:
             await ctx.console.privileged.call("attach_volume", volume=found[0].volume)
             return see_other(PATH)
+        if len(found) > 1:
+            return await _page(ctx, found=found)
+        if not found[0].problem:
+            found = await ctx.machine.restorer.generations(found[0], access)
     except Refused as refused:
-        return await _page(ctx, disk_error_text(ctx, refused), folder)
-    if len(found) > 1:
-        return await _page(ctx, folder=folder, found=found)
+        return await _page(ctx, disk_error_text(ctx, refused), fields)
     if found[0].problem:
-        return await _page(ctx, found[0].problem, folder)
-    await ctx.progress.save_drafts(
-        backup=json.dumps(asdict(found[0]), ensure_ascii=False), started=""
-    )
-    ctx.machine.restorer.failure = None
-    return see_other(RESTORE_PAGE)
+        return await _page(ctx, ctx.message(found[0].problem), fields)
+    return await proceed(ctx, found, access)
 
 
 @step("storage")
 async def cancel(ctx: RequestContext) -> web.StreamResponse:
+    ctx.console.opened_backup = None
     await ctx.progress.save_drafts(backup="", started="")
     return see_other("/setup/storage")
 
@@ -96,42 +83,82 @@ def _value(backup: FoundBackup) -> str:
     return f"{backup.volume}:{backup.path}"
 
 
-async def _page(
-    ctx: RequestContext, wrong: str = "", folder: str = "", found: list[FoundBackup] | None = None
-) -> web.Response:
+@step("storage")
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    """After a restart during a restore, the wizard needs the backup's secrets again."""
+    backup, drafts = chosen_backup(ctx.progress), ctx.progress.drafts
+    if backup is None or ctx.console.opened_backup is not None or not drafts.get("started"):
+        return await _page(ctx)
+    fields = {"backup": SERVER, "address": backup.path} if backup.is_offsite else {}
+    return await _page(ctx, ctx.t("restore.interrupted"), fields, status=200)
+
+
+def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) -> str:
+    """Return the options for places that the owner types. The secret key is never sent back."""
     t = ctx.t
+
+    def option(value: str, title: str, hint: str) -> str:
+        return (
+            f'<label class="choice"><input type="radio" name="backup" value="{value}"'
+            f"{' checked' if value == chosen else ''}><span><strong>{escape(title)}</strong>"
+            f'<span class="soft">{escape(hint)}</span></span></label>'
+        )
+
+    def text(name: str, label: str, hint: str = "") -> str:
+        return field(name, label, f'{VERBATIM} value="{escape(fields.get(name, ""))}"', hint=hint)
+
+    secret = field("secret", t("key.secret"), 'type="password" autocomplete="off"')
+    return (
+        option(OTHER, t("storage.elsewhere"), t("storage.elsewhere_hint"))
+        + f'<div class="other">{text("folder", t("storage.folder"))}</div>'
+        + option(SERVER, t("destination.server"), t("restore.server_hint"))
+        + '<div class="server stack">'
+        + text("address", t("destination.address"), t("destination.address_hint"))
+        + f"{text('key', t('key.id'))}{secret}"
+        + f"{text('region', t('key.region'), t('transfer.region_hint'))}</div>"
+    )
+
+
+async def _page(
+    ctx: RequestContext,
+    wrong: str = "",
+    fields: Mapping[str, str] | None = None,
+    *,
+    found: list[FoundBackup] | None = None,
+    status: int = 400,
+) -> web.Response:
+    """`fields` are those of the form that was sent. `status` applies if something is wrong."""
+    t, fields = ctx.t, fields or {}
     try:
         found = found or await ctx.machine.restorer.find()
     except Refused as refused:
         found, wrong = [], wrong or disk_error_text(ctx, refused)
-    usable = [each for each in found if not each.problem]
-    first = usable[0] if usable and not (wrong and folder) else None
+    usable = [_value(each) for each in found if not each.problem]
+    chosen = fields.get("backup", "")
+    if chosen not in (*usable, OTHER, SERVER):
+        chosen = usable[0] if usable else OTHER
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="backup" value="{escape(_value(each))}"'
-        f"{' disabled' if each.problem else ' checked' if each is first else ''}>"
+        f"{' disabled' if each.problem else ' checked' if _value(each) == chosen else ''}>"
         f"{summary(ctx, each)}</label>"
         for each in found
     )
-    typed = f'type="text" autocomplete="off" spellcheck="false" value="{escape(folder)}"'
     body = (
         f"<p>{escape(t('restore.intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
         f"{'' if usable or wrong else notice(t('restore.none'))}"
         f'<form class="card stack wide" method="post" action="{PATH}">'
         f'<fieldset class="stack"><legend>{escape(t("restore.which"))}</legend>{tiles}'
-        f'<label class="choice"><input type="radio" name="backup" value="{OTHER}"'
-        f"{'' if first else ' checked'}><span><strong>{escape(t('storage.elsewhere'))}</strong>"
-        f'<span class="soft">{escape(t("storage.elsewhere_hint"))}</span></span></label>'
-        f'<div class="other">{field("folder", t("storage.folder"), typed)}</div></fieldset>'
+        f"{_typed_choices(ctx, fields, chosen)}</fieldset>"
         f"{button(t('setup.next'))}</form>"
         f'<form class="row" method="post" action="{PATH}/cancel">'
         f'<a class="button" href="{PATH}">{escape(t("restore.search"))}</a>'
         f"{button(t('restore.cancel'), 'quiet')}</form>"
     )
-    return document(ctx, t("restore.title"), body, status=400 if wrong else 200, back=PATH)
+    return document(ctx, t("restore.title"), body, status=status if wrong else 200, back=PATH)
 
 
 ROUTES: Final = (
-    Route("GET", PATH, step("storage")(_page)),
+    Route("GET", PATH, show),
     Route("POST", PATH, choose, form=True),
     Route("POST", f"{PATH}/cancel", cancel, form=True),
 )

@@ -127,7 +127,7 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     is_empty = "restored" in ctx.request.query and has_one_copy
     if is_empty:
         warnings.insert(0, t("done.restored_empty"))
-    steps = ["kit", *["backup"] * has_one_copy, *["second"] * (found["places"] <= 1), "alerts"]
+    steps = ["backup", *["second"] * (found["places"] <= 1), "alerts", "kit"]
     public_url = public_s3_url(admin)
     internet = (
         f'<p><a href="/#/settings/domain">{escape(t("domain.next_step"))}</a></p>'
@@ -141,11 +141,12 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
         f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(reason)}</li>"
         for name, reason in reasons.items()
     )
-    manual = f'<p><a href="/manual/backup" target="_blank">{escape(t("kit.backups"))}</a></p>'
+    label = escape(t("backup.guide"))
+    manual = f'<p><a href="/manual/keep-safe" target="_blank">{label}</a></p>'
     body = (
         f"{''.join(notice(text, 'warn') for text in warnings)}{notice(promise)}"
         f'<section class="card stack"><h2>{escape(t("done.next"))}</h2>'
-        f'<ul class="stack">{todo}</ul>{manual if has_one_copy else ""}<div id="kit"></div>'
+        f'<ul class="stack">{todo}</ul><div id="kit"></div>{manual}'
         f"{internet}</section>"
         f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )

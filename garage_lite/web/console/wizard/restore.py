@@ -28,7 +28,14 @@ from garage_lite.web.console.state.wizard_state import (
     RESTORE_PAGE,
     WizardState,
 )
-from garage_lite.web.console.wizard import backup_choice, disks, storage
+from garage_lite.web.console.wizard import disks, storage
+from garage_lite.web.console.wizard.backup_opening import (
+    CHOICE_PAGE,
+    GENERATION_PAGE,
+    access_to,
+    chosen_backup,
+    summary,
+)
 from garage_lite.web.console.wizard.steps import step
 from garage_lite.web.i18n import size_text
 
@@ -49,9 +56,9 @@ def as_target(place: DataLocation, backup: FoundBackup) -> DataLocation:
 
 @step("storage")
 async def show(ctx: RequestContext) -> web.StreamResponse:
-    backup, failure = backup_choice.chosen_backup(ctx.progress), ctx.machine.restorer.failure
-    if backup is None:
-        return see_other(backup_choice.PATH)
+    backup, failure = chosen_backup(ctx.progress), ctx.machine.restorer.failure
+    if backup is None or access_to(ctx, backup) is None:
+        return see_other(CHOICE_PAGE)
     wrong = ""
     if failure is not None:
         why = ctx.t("restore.disk_gone") if failure.is_disk_gone else failure.message
@@ -63,9 +70,9 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 
 @step("storage")
 async def start(ctx: RequestContext) -> web.StreamResponse:
-    backup, fields = backup_choice.chosen_backup(ctx.progress), await ctx.form()
-    if backup is None:
-        return see_other(backup_choice.PATH)
+    backup, fields = chosen_backup(ctx.progress), await ctx.form()
+    if backup is None or (access := access_to(ctx, backup)) is None:
+        return see_other(CHOICE_PAGE)
     path = storage.chosen_place(fields)
     try:
         if path.startswith(disks.CHOICE):
@@ -81,9 +88,9 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
     if problem:
         wrong = ctx.t(f"storage.{problem}", path=path)
         return await _form(ctx, backup, wrong, path)
-    keep = fields.get("keep_password", "")
+    keep = "yes" if backup.members else fields.get("keep_password", "")
     await ctx.progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")
-    ctx.machine.restorer.start(RestorePlan(backup, path, "partial" in fields))
+    ctx.machine.restorer.start(RestorePlan(backup, path, "partial" in fields, access))
     return see_other(PROGRESS_PAGE)
 
 
@@ -131,18 +138,24 @@ async def _form(
         for disk in await disks.list_disks(ctx)
         if disk.name not in source
     ]
-    is_kept = bool(ctx.progress.drafts.get("keep_password"))
-    options = checkbox("keep_password", t("restore.keep_password"), checked=is_kept)
-    if failure is not None and failure.is_partial_possible:
+    options, hint = "", t("restore.hint")
+    if not backup.members:
+        is_kept = bool(ctx.progress.drafts.get("keep_password"))
+        options = checkbox("keep_password", t("restore.keep_password"), checked=is_kept)
+        hint += f" {t('restore.password_hint')}"
+    if not backup.is_complete or (failure is not None and failure.is_partial_possible):
         options += checkbox("partial", t("restore.partial"))
+    opened = ctx.console.opened_backup
+    back = GENERATION_PAGE if opened and len(opened.generations) > 1 else CHOICE_PAGE
     body = (
         f"{notice(wrong, 'bad') if wrong else ''}"
-        f'<section class="card">{backup_choice.summary(ctx, backup)}</section>'
+        f'<section class="card">{summary(ctx, backup)}</section>'
+        f"{notice(t('restore.cluster'), 'warn') if backup.members else ''}"
         f'<form class="card stack wide" method="post" action="{RESTORE_PAGE}">'
         f"{storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)}"
-        f'<div class="stack">{options}<p class="hint">{escape(t("restore.hint"))}</p></div>'
+        f'<div class="stack">{options}<p class="hint">{escape(hint)}</p></div>'
         f"{button(t('restore.start'))}</form>"
-        f'<p><a href="{backup_choice.PATH}">{escape(t("setup.back"))}</a></p>'
+        f'<p><a href="{back}">{escape(t("setup.back"))}</a></p>'
     )
     return document(ctx, t("restore.where"), body, status=status, back=RESTORE_PAGE)
 
@@ -154,15 +167,17 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
         return see_other("/")
     if machine.restorer.progress is not None:
         return _progress_page(ctx, machine.restorer.progress)
-    backup = backup_choice.chosen_backup(wizard)
+    backup = chosen_backup(wizard)
     if backup is None or machine.failure or wizard.state is not WizardState.DONE:
         return see_other("/")
+    ctx.console.opened_backup = None
     is_incomplete = bool(wizard.drafts.get("incomplete"))
     password = "old" if wizard.drafts.get("old_password") else "new"
     body = (
         (notice(t("restore.incomplete"), "warn") if is_incomplete else "")
-        + f'<section class="card">{backup_choice.summary(ctx, backup)}</section>'
+        + f'<section class="card">{summary(ctx, backup)}</section>'
         f"<p>{escape(t('restore.done_text'))} {escape(t(f'restore.password_{password}'))}</p>"
+        f"<p>{escape(t('restore.next_cluster' if backup.members else 'restore.next'))}</p>"
         f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
     return document(ctx, t("restore.done"), body, back=PROGRESS_PAGE)

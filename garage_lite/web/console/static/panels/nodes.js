@@ -5,7 +5,7 @@ import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
 import { ZoneWarnings } from "../parts/problems.js";
-import { ProgressBar, QueryResult } from "../parts/status.js";
+import { Notice, ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
 import { html, useState } from "../view.js";
@@ -39,6 +39,7 @@ function Nodes() {
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;
       return html`
         ${staged && html`<${Staged} nodes=${nodes} layout=${layout} pending=${pending} reload=${result.reload} />`}
+        ${nodes.length === 1 && html`<${Notice}>${t("destination.or_cluster")} <a href="/manual/keep-safe" target="_blank">${t("backup.guide")}</a><//>`}
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
         <${ZoneWarnings} warnings=${layout.zoneWarnings} />
         <p class="soft">${durabilityText(layout.durability, pending)}</p>

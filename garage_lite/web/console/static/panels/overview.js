@@ -10,7 +10,7 @@ import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, inMinutes, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { BackupSummary } from "./settings/backup.js";
+import { BackupSummary, fetchStatus } from "./settings/backup/summary.js";
 import { kitState } from "./settings/kit.js";
 
 const SPANS = ["hour", "day", "month"];
@@ -48,8 +48,7 @@ export function Panel() {
       <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary(health, current)} />
       <${Problems} problems=${current.troubles} reload=${result.reload} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
-      <${KitReminder} />
-      <${BackupSummary} />
+      <${Protection} isCluster=${nodes.length > 1} />
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
       <${Nodes} nodes=${nodes} />
       ${workers.length > 0 && html`<${Workers} workers=${workers} />`}
@@ -61,11 +60,14 @@ const Health = ({ kind, title, text }) => html`
   <section class="health ${kind}" role="status"><${Icon} name=${kind === "good" ? "good" : "warn"} />
     <div><h2>${title}</h2><p>${text}</p></div></section>`;
 
-/** Remind the user to create a recovery kit until there is a current one. */
-function KitReminder() {
-  const { data } = useQuery(kitState, []);
-  return data && data !== "current" && html`<${Notice} kind="warn" action=${html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`}>
-    ${t(`kit.${data}`)}<//>`;
+/** The backups, and a reminder of the recovery kit. A single node's backup holds all that a kit does. */
+function Protection({ isCluster }) {
+  const { data: status } = useQuery(fetchStatus, [], 5);
+  const { data: kit } = useQuery(kitState, []);
+  const needsKit = kit && kit !== "current" && (isCluster || (status && !status.lastGood));
+  const link = html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`;
+  return html`<${BackupSummary} status=${status} isCluster=${isCluster} />
+    ${needsKit && html`<${Notice} kind=${isCluster ? "warn" : ""} action=${link}>${t(`kit.${kit}`)}<//>`}`;
 }
 
 /** Show the space left for objects, and the used share of the disks of all storage nodes. */

@@ -9,7 +9,7 @@ import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../text
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
-import { Backup } from "./settings/backup.js";
+import { Backup } from "./settings/backup/card.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
 import { DomainCard, DomainScreen } from "./settings/domain/screen.js";

@@ -3,7 +3,7 @@
 // on the Nodes page before it is applied.
 import { change, request, useQuery } from "../api.js";
 import { go, to } from "../router.js";
-import { bytes, dateTime, t } from "../texts.js";
+import { bytes, dateTime, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
@@ -11,12 +11,12 @@ import { Notice } from "./status.js";
 
 const topic = ({ kind, detail }) => (detail?.wentBack ? "clock_went_back" : kind);
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_clock: ["settings"], check_backup: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_clock: ["settings"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
 
 const routeOf = (name, node) => ["bring_back", "see_hurt_files"].includes(name) ? ["nodes", "missing", node] : ROUTES[name];
 
 export const Problems = ({ problems, reload }) => problems.length > 0 && html`
-  <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node} problem=${problem} reload=${reload} />`)}</section>`;
+  <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path} problem=${problem} reload=${reload} />`)}</section>`;
 
 /** A warning for each place that the layout spells in several ways. */
 export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`
@@ -24,9 +24,11 @@ export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`
 
 function Problem({ problem, reload }) {
   const [remedy, setRemedy] = useState(null);
+  const longReason = problem.kind === "backup_failed" && problem.detail.reason;
   return html`
     <article class="health warn"><${Icon} name="warn" /><div class="stack grow">
-      <div><h2>${t(`alert.${topic(problem)}.text`, problem.detail)}</h2>
+      <div><h2>${t(`alert.${topic(problem)}.text`, { ...problem.detail, ...(longReason && { reason: "" }) })}</h2>
+        ${longReason && html`<p>${serverText(longReason)}</p>`}
         <p>${t(`alert.${topic(problem)}.safe`)} ${t("trouble.since", { when: dateTime(problem.since) })}</p></div>
       ${problem.detail.objects?.length > 0 && html`<${LostFiles} names=${problem.detail.objects} total=${problem.detail.objectCount} />`}
       ${problem.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${problem.actions.map((action) => html`
@@ -66,6 +68,6 @@ function RemedyDialog({ problem, action, close, reload }) {
 /** The most recent events of all nodes. */
 export const Events = ({ events }) => html`
   <section class="stack"><h2>${t("events.title")}</h2><div class="card">
-    ${events.length ? html`<ul class="names">${events.slice(0, 8).map((event) => html`<li key=${event.at + event.kind + event.node}>
+    ${events.length ? html`<ul class="names">${events.slice(0, 8).map((event) => html`<li key=${event.at + event.kind + event.node + event.detail?.path}>
       <span>${t(`alert.${topic(event)}.${event.turn === "ended" ? "ended" : "text"}`, event.detail)}</span>
       <span class="soft small-text">${dateTime(event.at)}</span></li>`)}</ul>` : html`<p class="soft">${t("events.none")}</p>`}</div></section>`;

@@ -36,7 +36,8 @@ export function Kit() {
   return html`<section class="card stack"><div><h2>${t("kit.title")}</h2><p class="hint">${t("kit.hint")}</p></div>
     ${layout && (layout.durability.copies > 1 ? html`<p class="hint">${t("kit.copies")}</p>`
       : html`<p class="hint">${t("kit.one_copy")} <a href="/manual/backup" target="_blank">${t("kit.backups")}</a></p>`)}
-    ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : "warn"}>${t(`kit.${result.data}`)}<//>`}
+    ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : layout?.roles.length > 1 ? "warn" : ""}>
+      ${t(result.data === "missing" ? "kit.none" : `kit.${result.data}`)}<//>`}
     <div><button class="button" onClick=${() => setAsking(true)}>${t("kit.make")}</button></div>
     ${asking && html`<${FormDialog} title=${t("kit.title")} action=${t("kit.download")} close=${() => setAsking(false)} submit=${make}>
       <p>${t("kit.password_why")}</p><${Password} /><//>`}

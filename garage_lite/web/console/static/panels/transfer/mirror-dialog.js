@@ -5,14 +5,12 @@ import { ErrorNotice } from "../../parts/status.js";
 import { duration, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 import { nameOf } from "../bucket/name.js";
-import { MEGABIT, parseLimit } from "../settings/bandwidth.js";
-import { Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
+import { BandwidthFields, bandwidthOf, Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
 
 const HOUR = 3600;
 const INTERVALS = [300, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];
 
 export function MirrorDialog({ mirror, close, reload }) {
-  const limit = parseLimit(mirror?.bandwidth ?? "0");
   const interval = mirror?.intervalSeconds ?? HOUR;
   const submit = async (fields) => {
     const settings = { intervalSeconds: Number(fields.interval), delete: Boolean(fields.delete), ...bandwidthOf(fields), ...accessOf(fields, mirror) };
@@ -28,10 +26,7 @@ export function MirrorDialog({ mirror, close, reload }) {
       ${[...new Set([...INTERVALS, interval])].sort((a, b) => a - b).map((seconds) => html`
         <option key=${seconds} value=${seconds} selected=${seconds === interval}>${duration(seconds)}</option>`)}</select>`}<//>
     <${Check} label=${t("transfer.delete")} hint=${t("transfer.delete_hint")} name="delete" defaultChecked=${mirror?.delete} />
-    ${limit.megabits === undefined ? html`<p class="hint">${t("transfer.limit_by_command", { limit: mirror.bandwidth })}</p>` : html`<div class="stack">
-      <${Field} label=${t("transfer.limit")} hint=${t("transfer.limit_hint")} name="megabits" type="number" min="0.08" max="7999" step="any" defaultValue=${limit.megabits || ""} />
-      <div class="grid"><${Field} label=${t("line.from")} name="from" type="time" defaultValue=${limit.from} />
-        <${Field} label=${t("line.to")} name="to" type="time" defaultValue=${limit.to} /></div></div>`}
+    <${BandwidthFields} bandwidth=${mirror?.bandwidth} />
     ${!mirror && html`<${Field} label=${t("transfer.name")} hint=${t("transfer.name_hint")} name="name" maxlength="63" ...${VERBATIM} />`}
     <${ConnectionFields} /><//>`;
 }
@@ -56,10 +51,4 @@ function destinationOf({ url, remoteBucket }) {
 function accessOf({ accessKeyId, secretAccessKey, region, caCertificate }, mirror) {
   if (!secretAccessKey && accessKeyId.trim() !== mirror.accessKeyId) throw new Error(t("transfer.secret_needed"));
   return { ...(secretAccessKey && { accessKeyId, secretAccessKey }), ...(region && { region }), ...(caCertificate && { caCertificate }) };
-}
-
-function bandwidthOf({ megabits, from, to }) {
-  if (megabits === undefined) return {};
-  const hours = from || to ? ` ${from || "00:00"}-${to || "00:00"}` : "";
-  return { bandwidth: megabits ? `${Math.round(megabits * MEGABIT)}${hours}` : "0" };
 }

@@ -1,7 +1,8 @@
-// The form fields that describe another S3 server, shared by imports and mirrors.
+// The form fields that describe another S3 server, shared by imports, mirrors and backups.
 import { Field } from "../../parts/dialog.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
+import { MEGABIT, parseLimit } from "../settings/bandwidth.js";
 
 export const VERBATIM = { autocomplete: "off", autocapitalize: "none", spellcheck: false };
 
@@ -19,3 +20,18 @@ export const ConnectionFields = () => html`
 
 export const Check = ({ label, hint, ...attributes }) => html`
   <label class="check"><input type="checkbox" ...${attributes} /><span>${label}${hint && html`<br /><span class="hint">${hint}</span>`}</span></label>`;
+
+export function BandwidthFields({ bandwidth }) {
+  const limit = parseLimit(bandwidth || "0");
+  if (limit.megabits === undefined) return html`<p class="hint">${t("transfer.limit_by_command", { limit: bandwidth })}</p>`;
+  return html`<div class="stack">
+    <${Field} label=${t("transfer.limit")} hint=${t("transfer.limit_hint")} name="megabits" type="number" min="0.08" max="7999" step="any" defaultValue=${limit.megabits || ""} />
+    <div class="grid"><${Field} label=${t("line.from")} name="from" type="time" defaultValue=${limit.from} />
+      <${Field} label=${t("line.to")} name="to" type="time" defaultValue=${limit.to} /></div></div>`;
+}
+
+export function bandwidthOf({ megabits, from, to }) {
+  if (megabits === undefined) return {};
+  const hours = from || to ? ` ${from || "00:00"}-${to || "00:00"}` : "";
+  return { bandwidth: megabits ? `${Math.round(megabits * MEGABIT)}${hours}` : "0" };
+}

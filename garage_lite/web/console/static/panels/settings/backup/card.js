@@ -1,0 +1,78 @@
+// The scheduled backups: each destination with its state, its history and its actions.
+import { change, read, request, useQuery } from "../../../api.js";
+import { AsyncButton } from "../../../parts/async-button.js";
+import { FormDialog, Password } from "../../../parts/dialog.js";
+import { Job, useJobs } from "../../../parts/job.js";
+import { Notice, QueryResult, Tag } from "../../../parts/status.js";
+import { reloadAfter } from "../../../parts/toasts.js";
+import { dateTime, duration, sanitizeName, t } from "../../../texts.js";
+import { html, useState } from "../../../view.js";
+import { AddDialog } from "./add.js";
+import { History, SettingsDialog } from "./history.js";
+import { RecoverySheet } from "./sheet.js";
+import { fetchStatus, LastGood, progressOf, titleOf, usePlaces } from "./summary.js";
+
+export function Backup() {
+  const result = useJobs(fetchStatus);
+  const places = usePlaces(result.data);
+  const { data: layout } = useQuery(() => read("GetClusterLayout"), []);
+  const [isAdding, setAdding] = useState(false);
+  const [dialog, setDialog] = useState(null);
+  const chosen = result.data?.destinations.find(({ destination }) => destination === dialog?.destination);
+  const added = async ({ destination, sheet }) => {
+    await result.reload();
+    if (sheet) setDialog({ name: "sheet", destination, sheet });
+  };
+  const ChosenDialog = chosen && !isAdding && DIALOGS[dialog.name];
+  return html`<section class="card stack"><div><h2>${t("backup.title")}</h2>
+    <p class="hint">${t(layout?.roles.length > 1 ? "destination.cluster_hint" : "backup.hint")} <a href="/manual/keep-safe" target="_blank">${t("backup.guide")}</a></p></div>
+    <${QueryResult} result=${result}>${({ destinations, lastGood, unavailableReason }) => html`<div class="stack">
+      ${unavailableReason && html`<${Notice} kind="warn">${t("destination.unavailable", { why: unavailableReason })}<//>`}
+      ${destinations.map((each) => html`<${Destination} key=${each.destination} entry=${each} place=${places[each.destination]} reload=${result.reload}
+        open=${(name) => setDialog({ name, destination: each.destination })} />`)}
+      ${!destinations.length && html`<${LastGood} lastGood=${lastGood} /><p class="soft">${t("backup.off")}</p>
+        ${lastGood && html`<p class="soft">${t("backup.last_in")} <span class="mono">${sanitizeName(lastGood.folder)}</span></p>`}`}
+      <div class=${destinations.length ? "stack transfer" : ""}>
+        ${destinations.length > 0 && destinations.every(({ kind }) => kind === "folder") && html`<p class="hint">${t("destination.only_here")}</p>`}
+        <div><button class="button" onClick=${() => setAdding(true)}>${t(destinations.length ? "destination.add" : "backup.set_up")}</button></div></div></div>`}<//>
+    ${isAdding && html`<${AddDialog} close=${() => setAdding(false)} added=${added} />`}
+    ${ChosenDialog && html`<${ChosenDialog} entry=${chosen} title=${titleOf(chosen, places[chosen.destination])} dialog=${dialog}
+      close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
+}
+
+function Destination({ entry, place, open, reload }) {
+  const { destination, lastGood, lastError, lastVerification, isEncrypted } = entry;
+  const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
+  const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
+  const isIdle = entry.state === "idle";
+  const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
+  return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
+    <div><div class="spread"><h3>${titleOf(entry, place)}</h3>
+      <${Tag} kind=${isEncrypted ? "good" : ""}>${t(isEncrypted ? "destination.encrypted" : "destination.plain")}<//></div>
+      ${entry.kind !== "friend" && html`<p class="soft small-text mono">${sanitizeName(destination)}</p>`}</div>
+    <${LastGood} ...${entry} />
+    ${!entry.isPassphraseConfirmed && html`<${Notice} kind="warn" action=${opener("confirm", t("sheet.confirm"))}>${t("sheet.unconfirmed")}<//>`}
+    ${entry.suggestsHistory && html`<${Notice} action=${opener("history", t("generations.keep"))}>${t("generations.suggestion")}<//>`}
+    ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
+    ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
+    <${Job} progress=${progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
+      error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
+    ${lastVerification && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
+      ${t(verdict, { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
+    <${History} entry=${entry} />
+    <div class="row">
+      ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
+      ${isIdle && (lastGood || entry.generations > 0) && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
+      ${opener("sheet", t("sheet.title"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
+}
+
+function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {
+  const submit = async ({ password }) => {
+    await request("/api/backup/off", { body: { password, destination } });
+    await reload();
+  };
+  return html`<${FormDialog} title=${title} action=${t("backup.switch_off")} close=${close} submit=${submit}>
+    <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
+}
+
+const DIALOGS = { off: OffDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet };

@@ -1,0 +1,54 @@
+// The state of the backups in brief, for the overview. Its list of problems shows their errors.
+import { read, request, useQuery } from "../../../api.js";
+import { Job } from "../../../parts/job.js";
+import { Notice, Tag } from "../../../parts/status.js";
+import { to } from "../../../router.js";
+import { bytes, dateTime, percent, relative, sanitizeName, t } from "../../../texts.js";
+import { html } from "../../../view.js";
+
+export const fetchStatus = () => read("GetBackupStatus");
+
+/** Return what the console knows about the disk of each folder, by address. */
+export function usePlaces(status) {
+  const folders = (status?.destinations ?? []).filter(({ kind }) => kind === "folder");
+  const state = JSON.stringify(folders.map(({ destination, lastError }) => [destination, Boolean(lastError)]));
+  return useQuery(async () => (folders.length ? request("/api/backup/places") : {}), [state]).data ?? {};
+}
+
+/** Return a destination's name for people, such as "Disk WD Elements". */
+export function titleOf({ destination, kind }, place) {
+  if (kind === "friend") return t("backup.at_friend", { name: sanitizeName(destination.replace("friend:", "")) });
+  if (kind === "s3") return t("backup.at_server", { name: sanitizeName(destination.split("/")[2]) });
+  if (place?.isDisk) return place.diskName ? t("backup.on_disk", { name: sanitizeName(place.diskName) }) : t("backup.on_a_disk");
+  return t("backup.in_folder", { name: sanitizeName(destination.split("/").at(-1)) });
+}
+
+export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
+
+export const LastGood = ({ lastGood, isOverdue }) => html`<div>
+  <p>${lastGood ? t("backup.last_good", { when: relative(-lastGood.ageSeconds) }) : t("backup.never")}
+    ${" "}${isOverdue && html`<${Tag} kind="bad">${t("backup.overdue")}<//>`}</p>
+  ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${contentsOf(lastGood)}</p>`}</div>`;
+
+export function progressOf({ state, progress }) {
+  if (state === "idle") return null;
+  const phase = progress ? t(`backup.phase_${progress.phase}`) : t(`backup.state_${state}`);
+  const share = progress?.total ? progress.done / progress.total : undefined;
+  const amounts = [share !== undefined && percent(share), progress?.bytes > 0 && bytes(progress.bytes)];
+  return { label: phase, share, text: [phase, ...amounts].filter(Boolean).join(" · ") };
+}
+
+/** Another node may back a cluster up, so a member without backups gets only a hint. */
+export function BackupSummary({ status, isCluster }) {
+  const places = usePlaces(status);
+  if (!status || status.unavailableReason) return null;
+  const { destinations, lastGood } = status;
+  if (!destinations.length && !lastGood) {
+    const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
+    return html`<${Notice} kind=${isCluster ? "" : "warn"} action=${link}>${t(isCluster ? "backup.none_in_cluster" : "backup.none_hint")}<//>`;
+  }
+  return html`<section class="card stack"><div class="spread"><h2>${t("backup.title")}</h2><a href=${to("settings")}>${t("backup.manage")}</a></div>
+    ${destinations.map((each) => html`<div key=${each.destination} class="stack tight"><h3>${titleOf(each, places[each.destination])}</h3>
+      <${LastGood} ...${each} /><${Job} progress=${progressOf(each)} /></div>`)}
+    ${!destinations.length && html`<${LastGood} lastGood=${lastGood} /><p class="soft">${t("backup.off")}</p>`}</section>`;
+}
