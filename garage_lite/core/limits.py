@@ -193,6 +193,8 @@ MEMORY_STRAGGLERS: Final = 3 * MIB
 
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
 """Blocks that a backup reads at once."""
+BACKUP_RANGE_BYTES: Final = 2 * MIB
+"""One request for a part of a backup's pack."""
 BACKUP_SCRATCH_BYTES: Final = 2 * MIB
 """The cache of a backup's temporary database."""
 MEMORY_BACKUP: Final = 2 * MEMORY_MEMTABLE + 2 * MIB + 2 * BACKUP_BLOCK_BYTES

@@ -13,7 +13,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Collection,
+    Coroutine,
+    Iterable,
+    Sequence,
+)
+from dataclasses import dataclass
+from itertools import groupby
+from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 import zstandard
@@ -22,11 +33,11 @@ from blake3 import blake3
 from garage_lite.core.block.format import StoredBlock, compressed, plain_content
 from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import BACKUP_RANGE_BYTES, KIB, MIB
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
-from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
+from garage_lite.services.backup.repository.backend import Backend, BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Random
 from garage_lite.services.backup.repository.pack import Entry, Kind, PackBuilder
 from garage_lite.services.backup.repository.scratch import Scratch
@@ -37,28 +48,45 @@ READS_MAX: Final = 4
 PACKS_IN_MEMORY: Final = 2
 """Two uploads at once keep a link busy while one of them waits for its response."""
 DAMAGED_NAMED_MAX: Final = 100
-_RANGE_BYTES: Final = 2 * MIB
+FILES_MAX: Final = 1 << 22
+"""Ends a listing that would go on for ever. That many full packs hold 32 TiB."""
+_INDEX_BYTES_MAX: Final = 2 * MIB
+_FILE_BYTES_MAX: Final = 1 << 40
 _GAP_BYTES: Final = 256 * KIB
 """Blobs that are at most this far apart are read in one request."""
+_PACK: Final = itemgetter(0, 1)
 _SCHEMA: Final = (
     """CREATE TABLE packs (
-        id INTEGER PRIMARY KEY AUTOINCREMENT, name BLOB UNIQUE, kind, size, contents,
-        is_indexed DEFAULT 0, is_suspect DEFAULT 0)""",
+        id INTEGER PRIMARY KEY AUTOINCREMENT, name BLOB UNIQUE, kind, size,
+        is_indexed DEFAULT 0, is_suspect DEFAULT 0, contents)""",
     """CREATE TABLE blobs (
-        blob, pack, offset, length, compressed, PRIMARY KEY (blob, pack)) WITHOUT ROWID""",
+        blob, pack INTEGER, offset, length, compressed, PRIMARY KEY (blob, pack)) WITHOUT ROWID""",
     "CREATE TABLE needed (blob PRIMARY KEY, position) WITHOUT ROWID",
 )
 _PLACES: Final = (
     "SELECT name, kind, blob, offset, length, compressed FROM blobs JOIN packs ON id = pack"
 )
+NEEDED_COPIES: Final = """
+    SELECT blob, pack, offset, length, compressed, max(pack - (is_suspect << 40))
+    FROM needed CROSS JOIN blobs USING (blob) CROSS JOIN packs ON id = pack GROUP BY needed.blob
+"""
+"""One copy of each needed blob, if possible in a pack without known damage."""
 
 
-class Blob(NamedTuple):
-    """A verified blob. Both forms are None if the backup has no good copy."""
+@dataclass(frozen=True, slots=True)
+class Blob:
+    """A verified blob. `stored` and `content` are None if the backup has no good copy."""
 
     name: bytes
     stored: StoredBlock | None
-    content: bytes | None
+    _content: bytes | None = None
+
+    @property
+    def content(self) -> bytes | None:
+        """A batch keeps only some of what it decompressed, so this may decompress again."""
+        if self._content is None and self.stored is not None:
+            return plain_content(BlockHash(self.name), self.stored)
+        return self._content
 
 
 class Range(NamedTuple):
@@ -67,6 +95,15 @@ class Range(NamedTuple):
     pack: bytes
     kind: int
     entries: list[Entry]
+
+
+class _Tail(NamedTuple):
+    """What follows the blobs in a file of `size` bytes."""
+
+    pack: bytes
+    kind: int
+    contents: bytes
+    size: int
 
 
 def stored_form(content: bytes) -> tuple[bytes, StoredBlock]:
@@ -109,7 +146,7 @@ def ranges_of(name: bytes, kind: int, entries: Iterable[Entry]) -> list[Range]:
         if ranges:
             first, last = ranges[-1].entries[0], ranges[-1].entries[-1]
             is_near = entry.offset - last.offset - last.length <= _GAP_BYTES
-            if is_near and entry.offset + entry.length - first.offset <= _RANGE_BYTES:
+            if is_near and entry.offset + entry.length - first.offset <= BACKUP_RANGE_BYTES:
                 ranges[-1].entries.append(entry)
                 continue
         ranges.append(Range(name, kind, [entry]))
@@ -131,44 +168,78 @@ class Blobs:
         scratch = self.scratch
         for statement in _SCHEMA:
             await scratch.query(statement)
-        for directory, kind in ((pack.PACKS, None), (pack.INDEXES, Kind.INDEX)):
-            async for files in self.backend.files(directory):
-                named = [(pack.name_in(path), kind, size) for path, size in files]
-                await scratch.for_each(
-                    "INSERT OR IGNORE INTO packs (name, kind, size) VALUES (?, ?, ?)",
-                    [each for each in named if each[0] is not None],
-                )
-        indexes = await scratch.query("SELECT name, size FROM packs WHERE kind = ?", Kind.INDEX)
-        async with read_ahead(self._read_index, indexes) as found:
+        await self._list(pack.PACKS, None)
+        await self._list(pack.INDEXES, Kind.INDEX)
+        async with read_ahead(self._read_index, self._files(Kind.INDEX)) as found:
             async for tables in found:
                 await scratch.run(self._add_packs, tables, True)
-        last = 0
-        unknown = "SELECT id, name, size FROM packs WHERE kind IS NULL AND id > ? LIMIT 256"
-        while packs := await scratch.query(unknown, last):
-            last = packs[-1][0]
-            async with read_ahead(lambda p: self._read_contents(Kind.DATA, *p[1:]), packs) as ends:
-                async for contents in ends:
-                    await scratch.run(self._add_packs, [contents] if contents else [], False)
+        async with read_ahead(self._read_contents, self._files(None)) as found:
+            async for tables in found:
+                await scratch.run(self._add_packs, tables, False)
 
-    async def _read_contents(self, kind: Kind, name: bytes, size: int) -> bytes | None:
-        """Return a pack's table of contents, or None if that is damaged."""
-        end = self.keys.plain_size(size)
-        tail = await self._read(kind, name, max(0, end - SEGMENT_BYTES), end)
+    async def _list(self, directory: str, kind: Kind | None) -> None:
+        count = 0
+        async for files in self.backend.files(directory):
+            count += max(len(files), 1)
+            if count > FILES_MAX:
+                raise BackupFailed(f"{self.backend.address} lists more files than a backup has.")
+            await self.scratch.for_each(
+                "INSERT OR IGNORE INTO packs (name, kind, size) VALUES (?, ?, ?)",
+                [
+                    (name, kind, min(max(size, 0), _FILE_BYTES_MAX))
+                    for path, size in files
+                    if (name := pack.name_in(path)) and path.startswith(directory)
+                ],
+            )
+
+    async def _files(self, kind: Kind | None) -> AsyncIterator[tuple[bytes, int]]:
+        """Yield the name and size of each file of a kind. None stands for an unknown one."""
+        statement = "SELECT id, name, size FROM packs WHERE kind IS ? AND id > ? ORDER BY id"
+        last = 0
+        while rows := await self.scratch.query(f"{statement} LIMIT 256", kind, last):
+            last = rows[-1][0]
+            for _, name, size in rows:
+                yield name, size
+
+    def _are_contents_of(self, name: bytes, contents: bytes) -> bool:
+        return self.keys.name_of(contents) == name and pack.is_table_of_contents(contents)
+
+    async def _read_contents(self, file: tuple[bytes, int]) -> list[bytes]:
+        """Return a pack's table of contents, unless that is damaged."""
+        name, end = file[0], self.keys.plain_size(file[1])
+        tail = await self._read(Kind.DATA, name, max(0, end - SEGMENT_BYTES), end)
         length = int.from_bytes(tail[-pack.LENGTH_BYTES :], "little") + pack.LENGTH_BYTES
         if len(tail) < length <= min(end, pack.CONTENTS_BYTES_MAX + pack.LENGTH_BYTES):
-            tail = await self._read(kind, name, end - length, end)
-        contents = bytes(tail[-length : -pack.LENGTH_BYTES])
-        is_good = self.keys.name_of(contents) == name and pack.is_table_of_contents(contents)
-        return contents if is_good else None
+            tail = await self._read(Kind.DATA, name, end - length, end)
+        contents = pack.contents_at_end(tail)
+        return [contents] if self._are_contents_of(name, contents) else []
 
     async def _read_index(self, file: tuple[bytes, int]) -> list[bytes]:
-        contents = await self._read_contents(Kind.INDEX, *file)
-        found = []
-        for each in ranges_of(file[0], Kind.INDEX, pack.entries(contents or b"")):
-            found += [blob.content or b"" for blob in await self.read_range(each)]
-        good = list(filter(pack.is_table_of_contents, found))
-        self.is_index_damaged |= contents is None or len(good) < len(found)
+        """Return the intact tables of contents in an index file."""
+        name, size = file
+        end = min(self.keys.plain_size(size), _INDEX_BYTES_MAX)
+        data = await self._read(Kind.INDEX, name, 0, end)
+        contents = pack.contents_at_end(data)
+        if not self._are_contents_of(name, contents) or contents[0] != Kind.INDEX:
+            self.is_index_damaged = True
+            return []
+        entries = list(pack.entries(contents))
+        found = await self.run(_verified, entries, data)
+        tables = [b"".join(blob.stored.buffers) for blob in found if blob.stored]
+        good = await self.run(lambda: list(filter(pack.is_table_of_contents, tables)))
+        if len(good) < len(entries) or not self._is_tail(
+            contents, data[pack.blob_bytes(contents) :], size
+        ):
+            self.is_index_damaged = True
         return good
+
+    def _stored_size(self, contents: bytes) -> int:
+        return self.keys.stored_size(pack.padded_size(contents, self.keys.is_encrypting))
+
+    def _is_tail(self, contents: bytes, tail: memoryview, size: int) -> bool:
+        """Return whether a file of `size` bytes ends as its table of contents says."""
+        expected = pack.tail_of(contents, self.keys.is_encrypting)
+        return size == self._stored_size(contents) and bytes(tail) == expected
 
     def _add_packs(self, tables: Iterable[bytes], is_indexed: bool) -> None:
         db = self.scratch.db
@@ -177,7 +248,7 @@ class Blobs:
             row = db.execute("SELECT id, kind, size FROM packs WHERE name = ?", [name]).fetchone()
             if row is None or row[1] is not None or contents[0] == Kind.INDEX:
                 continue  # The pack was removed, or another index file lists it too.
-            size = self.keys.stored_size(pack.padded_size(contents, self.keys.is_encrypting))
+            size = self._stored_size(contents)
             db.execute(
                 "UPDATE packs SET kind = ?, contents = ?, is_indexed = ?, is_suspect = ?"
                 " WHERE id = ?",
@@ -213,9 +284,7 @@ class Blobs:
     async def read_range(self, wanted: Range) -> list[Blob]:
         first, last = wanted.entries[0], wanted.entries[-1]
         data = await self._read(wanted.kind, wanted.pack, first.offset, last.offset + last.length)
-        return await self.run(
-            lambda: [_verified(each, data[each.offset - first.offset :]) for each in wanted.entries]
-        )
+        return await self.run(_verified, wanted.entries, data)
 
     async def find(self, blob: bytes) -> Blob:
         """Read a blob from the first pack that has a good copy."""
@@ -223,7 +292,23 @@ class Blobs:
             (found,) = await self.read_range(Range(name, kind, [Entry(*entry)]))
             if found.stored is not None:
                 return found
-        return Blob(blob, None, None)
+        return Blob(blob, None)
+
+    async def good_copies(self, blobs: Iterable[bytes], excluded: Collection[bytes]) -> set[bytes]:
+        """Return those of the blobs that can be read from a pack whose name is not `excluded`."""
+
+        def places() -> list[Range]:
+            db, statement = self.scratch.db, f"{_PLACES} WHERE blob = ?"
+            rows = [row for blob in blobs for row in db.execute(statement, [blob])]
+            return [
+                each
+                for (name, kind), group in groupby(sorted(rows, key=itemgetter(0, 3)), _PACK)
+                if name not in excluded
+                for each in ranges_of(name, kind, (Entry(*row[2:]) for row in group))
+            ]
+
+        async with read_ahead(self.read_range, await self.scratch.run(places)) as batches:
+            return {blob.name async for batch in batches for blob in batch if blob.stored}
 
     async def read(self, blob: bytes) -> bytes:
         """Return a blob's content. Raises BackupDamaged."""
@@ -266,10 +351,8 @@ class Blobs:
 
     async def _needed_ranges(self) -> AsyncIterator[Range]:
         statement = (
-            "SELECT name, kind, blob, offset, length, compressed FROM"
-            " (SELECT blob, max(pack) AS pack, offset, length, compressed"
-            "  FROM needed JOIN blobs USING (blob) GROUP BY blob)"
-            " JOIN packs ON id = pack ORDER BY pack, offset"
+            f"SELECT name, kind, blob, offset, length, compressed FROM ({NEEDED_COPIES})"
+            " CROSS JOIN packs ON id = pack ORDER BY pack, offset"
         )
         place: tuple[bytes, int] = b"", 0
         entries: list[Entry] = []
@@ -291,30 +374,43 @@ class Blobs:
         A run then copies those blobs again, and pruning replaces their packs. `report` receives
         the numbers of blobs and bytes that were read. Return the first paths of damaged packs.
         """
-        scratch, damaged = self.scratch, dict[str, None]()
+        damaged = dict[str, None]()
 
-        async def ranges() -> AsyncIterator[Range]:
-            last = 0
-            statement = (
-                "SELECT id, name, kind, contents FROM packs"
-                " WHERE id > ? AND contents IS NOT NULL AND (is_suspect OR ?) LIMIT 1"
-            )
-            while rows := await scratch.query(statement, last, everything):
-                last, name, kind, contents = rows[0]
-                for each in ranges_of(name, kind, pack.entries(contents)):
-                    yield each
+        async def read(part: Range | _Tail) -> tuple[Range | _Tail, list[bytes] | None]:
+            """Return the damaged blobs, or None if all is well."""
+            if isinstance(part, _Tail):
+                return part, None if await self._is_tail_intact(part) else []
+            found = await self.read_range(part)
+            return part, [each.name for each in found if not each.stored] or None
 
-        async def read(wanted: Range) -> tuple[Range, list[bytes]]:
-            return wanted, [each.name for each in await self.read_range(wanted) if not each.stored]
-
-        async with read_ahead(read, ranges()) as results:
-            async for wanted, bad in results:
-                report(len(wanted.entries), sum(entry.length for entry in wanted.entries))
-                if bad:
-                    await self.forget(wanted.pack, bad)
+        async with read_ahead(read, self._parts_to_check(everything)) as results:
+            async for part, bad in results:
+                if isinstance(part, Range):
+                    report(len(part.entries), sum(entry.length for entry in part.entries))
+                if bad is not None:
+                    await self.forget(part.pack, bad)
                     if len(damaged) < DAMAGED_NAMED_MAX:
-                        damaged[pack.path_of(wanted.kind, wanted.pack)] = None
+                        damaged[pack.path_of(part.kind, part.pack)] = None
         return list(damaged)
+
+    async def _parts_to_check(self, everything: bool) -> AsyncIterator[Range | _Tail]:
+        statement = (
+            "SELECT id, name, kind, contents, size FROM packs"
+            " WHERE id > ? AND contents IS NOT NULL AND (is_suspect OR ?) ORDER BY id LIMIT 1"
+        )
+        last = 0
+        while rows := await self.scratch.query(statement, last, everything):
+            last, name, kind, contents, size = rows[0]
+            for each in ranges_of(name, kind, pack.entries(contents)):
+                yield each
+            yield _Tail(name, kind, contents, size)
+
+    async def _is_tail_intact(self, tail: _Tail) -> bool:
+        """Without its own table of contents, a pack would be lost together with the index."""
+        name, kind, contents, size = tail
+        end = pack.padded_size(contents, self.keys.is_encrypting)
+        data = await self._read(kind, name, pack.blob_bytes(contents), end)
+        return await self.run(self._is_tail, contents, data, size)
 
     async def forget(self, name: bytes, blobs: Sequence[bytes]) -> None:
         """Record that a pack's copies of these blobs are damaged."""
@@ -325,12 +421,24 @@ class Blobs:
         )
 
 
-def _verified(entry: Entry, data: memoryview) -> Blob:
-    stored = StoredBlock(bool(entry.compressed), [bytes(data[: entry.length])])
-    try:
-        return Blob(entry.blob, stored, plain_content(BlockHash(entry.blob), stored))
-    except BlockCorrupt:
-        return Blob(entry.blob, None, None)
+def _verified(entries: Sequence[Entry], data: memoryview) -> list[Blob]:
+    """Return the blobs in a range of a pack, which begins with the first entry.
+
+    A short range may decompress to gigabytes, so only the first of that content is kept.
+    """
+    blobs, room, decompressor = [], BACKUP_RANGE_BYTES, zstandard.ZstdDecompressor()
+    for name, offset, length, is_compressed in entries:
+        start = offset - entries[0].offset
+        stored = StoredBlock(bool(is_compressed), [bytes(data[start : start + length])])
+        try:
+            content = plain_content(BlockHash(name), stored, decompressor)
+        except BlockCorrupt:
+            blobs.append(Blob(name, None))
+            continue
+        room -= len(content) if is_compressed else 0
+        is_kept = room >= 0 or not is_compressed or len(entries) == 1
+        blobs.append(Blob(name, stored, content if is_kept else None))
+    return blobs
 
 
 class BlobWriter:
@@ -352,6 +460,8 @@ class BlobWriter:
         name, stored = await self.blobs.run(stored_form, content)
         # Metadata is small and a whole generation depends on it, so its old copy is read.
         if not self.is_pending(name) and (await self.blobs.find(name)).stored is None:
+            for damaged, *_ in await self.blobs.scratch.query(f"{_PLACES} WHERE blob = ?", name):
+                await self.blobs.forget(damaged, [name])
             await self.add(kind, name, stored)
         return name
 
@@ -380,7 +490,13 @@ class BlobWriter:
         await self._writing[0][1]
         self._writing.popleft()
 
+    async def settle(self) -> None:
+        """Wait for the writes that have begun. Only `flush` reports whether they succeeded."""
+        if self._writing:
+            await asyncio.wait([task for _, task in self._writing])
+
     async def flush(self) -> None:
+        """Make all blobs durable. After a failed write, this fails until `aclose`."""
         while self._open:
             self._write(self._open.popitem()[1])
         while self._writing:
@@ -392,7 +508,7 @@ class BlobWriter:
         scratch, last = self.blobs.scratch, 0
         statement = (
             "SELECT id, contents FROM packs"
-            " WHERE id > ? AND contents IS NOT NULL AND NOT is_indexed LIMIT 1"
+            " WHERE id > ? AND contents IS NOT NULL AND NOT is_indexed ORDER BY id LIMIT 1"
         )
         while rows := await scratch.query(statement, last):
             last, contents = rows[0]

@@ -1,7 +1,8 @@
 """The keys of a backup, and the encryption of its files. No I/O.
 
 A random master key is stored in the root file, encrypted with a key that Argon2id derives from the
-passphrase. Two keys are derived from the master key: one for names, and one for NaCl's secretbox.
+passphrase. Three keys are derived from the master key: one for names, and one each for NaCl's
+secretbox of packs and of other files. Content that a client chose can thus never pass for a root.
 
 A pack is encrypted in segments of 64 KiB, so that a range can be read without the rest. The nonce
 of a segment is the first 16 bytes of the pack's name and the segment's number (8 bytes, little
@@ -41,7 +42,8 @@ class WrappedKey(NamedTuple):
 
 
 def _passphrase_box(passphrase: str, passes: int, memory_kib: int, salt: bytes) -> SecretBox:
-    return SecretBox(argon2id.kdf(32, passphrase.encode(), salt, passes, memory_kib * KIB))
+    secret = passphrase.encode(errors="surrogatepass")
+    return SecretBox(argon2id.kdf(32, secret, salt, passes, memory_kib * KIB))
 
 
 class Keys:
@@ -50,10 +52,11 @@ class Keys:
     def __init__(self, master: bytes | None = None, wrapped: WrappedKey | None = None) -> None:
         self.wrapped = wrapped
         self.is_encrypting = master is not None
-        self._name_key = self._box_key = bytes(32)
+        self._name_key = self._box_key = self._message_key = bytes(32)
         if master is not None:
             self._name_key = blake3(b"names", key=master).digest()
             self._box_key = blake3(b"content", key=master).digest()
+            self._message_key = blake3(b"root", key=master).digest()
 
     @classmethod
     def new(cls, passphrase: str, random: Random) -> Keys:
@@ -67,8 +70,9 @@ class Keys:
     def unwrap(cls, wrapped: WrappedKey, passphrase: str) -> Keys | None:
         """Return None if the passphrase is wrong. This takes a fraction of a second."""
         passes, memory_kib, salt, sealed = wrapped
+        box = _passphrase_box(passphrase, passes, memory_kib, salt)
         try:
-            master = _passphrase_box(passphrase, passes, memory_kib, salt).decrypt(sealed)
+            master = box.decrypt(sealed)
         except CryptoError:
             return None
         return cls(master, wrapped) if len(master) == 32 else None
@@ -77,11 +81,11 @@ class Keys:
         return blake3(contents, key=self._name_key).digest()
 
     def seal_message(self, message: bytes, random: Random) -> bytes:
-        return bytes(SecretBox(self._box_key).encrypt(message, random(NONCE_BYTES)))
+        return bytes(SecretBox(self._message_key).encrypt(message, random(NONCE_BYTES)))
 
     def open_message(self, sealed: bytes) -> bytes | None:
         try:
-            return SecretBox(self._box_key).decrypt(sealed)
+            return SecretBox(self._message_key).decrypt(sealed)
         except CryptoError:
             return None
 
@@ -114,8 +118,8 @@ class Keys:
     def open(self, name: bytes, start: int, end: int, stored: bytes) -> memoryview:
         """Return a range of a pack, given the `stored_range` of its file.
 
-        An altered segment yields zeros, and a short file a short range. The hashes of the blobs
-        reveal both.
+        An altered segment yields bytes of 0xFF, which differ from padding, and a short file a short
+        range. The hashes of the blobs reveal both.
         """
         if not self.is_encrypting:
             return memoryview(stored)[: end - start]
@@ -124,7 +128,9 @@ class Keys:
         target, source = ffi.from_buffer(plain), ffi.from_buffer(stored)
         for at in range(len(plain) // SEGMENT_BYTES):
             box, nonce = source + at * SEALED_SEGMENT_BYTES, _nonce(name, first + at)
-            SALSA.open(target + at * SEGMENT_BYTES, box, SEALED_SEGMENT_BYTES, nonce, self._box_key)
+            low = at * SEGMENT_BYTES
+            if SALSA.open(target + low, box, SEALED_SEGMENT_BYTES, nonce, self._box_key):
+                memoryview(plain)[low : low + SEGMENT_BYTES] = b"\xff" * SEGMENT_BYTES
         return memoryview(plain)[skipped : skipped + end - start]
 
 

@@ -22,7 +22,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import BLOCK_BYTES_MAX, KIB, MIB
 from garage_lite.core.ports import Buffer
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys
 
@@ -75,7 +75,16 @@ def name_in(path: str) -> bytes | None:
 
 def is_table_of_contents(contents: bytes) -> bool:
     size = len(contents) - _HEADER_BYTES
-    return size >= 0 and size % _ENTRY.size == 0 and contents[0] <= Kind.INDEX
+    if size < 0 or size % _ENTRY.size or len(contents) > CONTENTS_BYTES_MAX:
+        return False
+    lengths = (length for _, length, _ in _ENTRY.iter_unpack(contents[_HEADER_BYTES:]))
+    return contents[0] <= Kind.INDEX and max(lengths, default=0) <= BLOCK_BYTES_MAX
+
+
+def contents_at_end(data: Buffer) -> bytes:
+    """Return what the end of a pack says is its table of contents."""
+    length = int.from_bytes(data[-LENGTH_BYTES:], "little")
+    return bytes(data[-length - LENGTH_BYTES : -LENGTH_BYTES])
 
 
 def entries(contents: bytes) -> Iterator[Entry]:
@@ -85,18 +94,29 @@ def entries(contents: bytes) -> Iterator[Entry]:
         offset += length
 
 
+def blob_bytes(contents: bytes) -> int:
+    return sum(length for _, length, _ in _ENTRY.iter_unpack(contents[_HEADER_BYTES:]))
+
+
 def padded_size(contents: bytes, is_encrypted: bool) -> int:
     """Return the size of a pack before encryption.
 
     A short pack may hold a single object, so its size is rounded up coarsely: to a multiple of
     256 KiB, or of an eighth of the power of two below it if that is more.
     """
-    size = sum(entry.length for entry in entries(contents)) + len(contents) + LENGTH_BYTES
+    size = blob_bytes(contents) + len(contents) + LENGTH_BYTES
     if not is_encrypted:
         return size
-    is_full = 4 * size >= 3 * TARGET_BYTES[Kind(contents[0])]
-    step = SEGMENT_BYTES if is_full else max(_SMALLEST_STEP, 1 << size.bit_length() - 1 >> 3)
+    step = max(_SMALLEST_STEP, 1 << size.bit_length() - 1 >> 3)
+    if contents[0] == Kind.INDEX or 4 * size >= 3 * TARGET_BYTES[Kind(contents[0])]:
+        step = SEGMENT_BYTES
     return -(-size // step) * step
+
+
+def tail_of(contents: bytes, is_encrypted: bool) -> bytes:
+    """Return all that follows the blobs of a pack."""
+    end = contents + len(contents).to_bytes(LENGTH_BYTES, "little")
+    return end.rjust(padded_size(contents, is_encrypted) - blob_bytes(contents), b"\0")
 
 
 class PackBuilder:
@@ -112,6 +132,8 @@ class PackBuilder:
         return fits or not self.blobs
 
     def add(self, blob: bytes, stored: StoredBlock) -> None:
+        if blob in self.blobs:
+            return
         size = stored.size
         self.blobs.add(blob)
         self._contents += _ENTRY.pack(blob, size, stored.compressed)
@@ -121,8 +143,6 @@ class PackBuilder:
     def finish(self, keys: Keys) -> Pack:
         """Encrypt the pack. The blobs are released meanwhile, so they are in memory only once."""
         contents, parts = bytes(self._contents), self._parts
-        tail = contents + len(contents).to_bytes(LENGTH_BYTES, "little")
-        parts.append(bytes(padded_size(contents, keys.is_encrypting) - self._size - len(tail)))
-        parts.append(tail)
+        parts.append(tail_of(contents, keys.is_encrypting))
         name = keys.name_of(contents)
         return Pack(name, contents, keys.seal(name, (parts.popleft() for _ in range(len(parts)))))

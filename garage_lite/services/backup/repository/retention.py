@@ -23,7 +23,7 @@ class Retention(NamedTuple):
 
     @property
     def is_valid(self) -> bool:
-        return self.last >= 1 and all(0 <= count <= COUNT_MAX for count in self)
+        return all(type(n) is int and 0 <= n <= COUNT_MAX for n in self) and self.last >= 1
 
 
 ONLY_THE_LAST: Final = Retention(1, 0, 0, 0)

@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 from blake3 import blake3
 
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.keys import (
     KDF_KIB,
     KDF_PASSES_MAX,
@@ -39,6 +40,9 @@ ROOT: Final = "garage-lite-backup"
 ROOT_COPY: Final = f"{ROOT}.copy"
 ROOT_BYTES_MAX: Final = 8 * MIB
 _PADDING_BYTES: Final = 16 * KIB
+_LAST_MS: Final = 253_402_214_400_000
+"""The last day of the year 9999, which is the last that can be shown."""
+_HASH: Final = re.compile("[0-9a-f]{64}")
 _VERSION: Final = re.compile(rb"garage-lite backup\nformat (\d{1,9})\n")
 _HEADER: Final = re.compile(
     rb"garage-lite backup\nformat 2\nencryption "
@@ -133,14 +137,19 @@ def checksum_line(header: bytes, body: bytes) -> bytes:
 
 
 def encode_root(root: Root, keys: Keys, random: Random) -> bytes:
+    """Raises BackupFailed rather than return a file that could not be read again."""
     body, encryption = json.dumps(asdict(root)).encode(), "none"
+    assert _decode(body) is not None, "the root is not valid"
     if keys.wrapped is not None:
         passes, memory_kib, salt, box = keys.wrapped
         encryption = f"argon2id {passes} {memory_kib} {salt.hex()} {box.hex()}"
         padded = body + b" " * (-len(body) % _PADDING_BYTES)
         body = base64.b64encode(keys.seal_message(padded, random))
     header = f"garage-lite backup\nformat {FORMAT}\nencryption {encryption}\n".encode()
-    return header + checksum_line(header, body + b"\n") + body + b"\n"
+    data = header + checksum_line(header, body + b"\n") + body + b"\n"
+    if len(data) >= ROOT_BYTES_MAX:
+        raise BackupFailed("The list of the backup's generations is too long. Keep fewer of them.")
+    return data
 
 
 def parse_root(data: bytes) -> SealedRoot | None:
@@ -162,15 +171,50 @@ def parse_root(data: bytes) -> SealedRoot | None:
 
 def open_root(sealed: SealedRoot, keys: Keys) -> Root | None:
     """Return None if the root was altered."""
+    if sealed.wrapped is None:
+        return None if keys.is_encrypting else _decode(sealed.body)
     try:
-        body = keys.open_message(base64.b64decode(sealed.body)) if sealed.wrapped else sealed.body
-        found = json.loads(body or b"")
+        box = base64.b64decode(sealed.body)
+    except binascii.Error:
+        return None
+    return _decode(keys.open_message(box) or b"") if keys.is_encrypting else None
+
+
+def _decode(body: bytes) -> Root | None:
+    try:
+        found = json.loads(body)
         generations = tuple(
             Generation(**{**each, "summary": Summary(**each["summary"])})
             for each in found["generations"]
         )
         owner, retention = Owner(*found["owner"]), Retention(*found["retention"])
-        root = Root(str(found["id"]), int(found["sequence"]), owner, retention, generations)
-        return root if retention.is_valid else None
-    except (ValueError, TypeError, KeyError, RecursionError, OverflowError, binascii.Error):
+        root = Root(found["id"], found["sequence"], owner, retention, generations)
+    except (ValueError, TypeError, KeyError, RecursionError):
         return None
+    is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid
+    return root if is_valid and all(map(_is_valid, generations)) else None
+
+
+def _are(kind: type, values: object) -> bool:
+    return isinstance(values, list) and all(type(value) is kind for value in values)
+
+
+def _are_numbers(*values: object) -> bool:
+    return all(type(value) is int and abs(value) < 1 << 63 for value in values)
+
+
+def _is_valid(generation: Generation) -> bool:
+    summary = generation.summary
+    return (
+        _are_numbers(summary.made_ms, summary.buckets, summary.objects, summary.object_bytes)
+        and _are_numbers(summary.blocks, summary.run, generation.lost_blocks)
+        and _are_numbers(generation.metadata_bytes, generation.block_bytes)
+        and 0 <= summary.made_ms <= _LAST_MS
+        and _are(str, [summary.hostname, summary.version])
+        and _are(str, generation.problems)
+        and _are(str, generation.members)
+        and _are(str, generation.manifest)
+        and all(map(_HASH.fullmatch, generation.manifest))
+        and isinstance(generation.history, dict)
+        and isinstance(generation.format1, dict | None)
+    )

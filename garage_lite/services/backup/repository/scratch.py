@@ -17,28 +17,42 @@ from garage_lite.services.backup.repository.backend import BackupFailed
 
 T = TypeVar("T")
 _BATCH_ROWS: Final = 512
-_DISK_ERRORS: Final = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN)
+_DISK_ERRORS: Final = (
+    sqlite3.SQLITE_FULL,
+    sqlite3.SQLITE_IOERR,
+    sqlite3.SQLITE_CANTOPEN,
+    sqlite3.SQLITE_CORRUPT,
+)
 
 
 class Scratch:
-    """All methods raise BackupFailed if the temporary file can't be written."""
+    """All methods raise BackupFailed once the temporary file could not be written.
+
+    Without a journal the tables are undefined after that, and pruning must not act on them.
+    """
 
     def __init__(self, db: sqlite3.Connection, run: InThread) -> None:
         self.db = db
         """Use it only in a function that `run` calls."""
         self._run = run
+        self._failure: str | None = None
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    def run(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
         """Call a function in the database's one thread."""
-        try:
-            return await self._run(function, *arguments)
-        except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode & 0xFF not in _DISK_ERRORS:
-                raise
-            raise BackupFailed(
-                f"The temporary file of the backup can't be written ({error}). Free some space in"
-                " /var/tmp, or set TMPDIR to another folder."
-            ) from error
+        return self._run(self._call, function, arguments)
+
+    def _call(self, function: Callable[..., T], arguments: Sequence[Any]) -> T:
+        if self._failure is None:
+            try:
+                return function(*arguments)
+            except sqlite3.DatabaseError as error:
+                if getattr(error, "sqlite_errorcode", 0) & 0xFF not in _DISK_ERRORS:
+                    raise
+                self._failure = str(error)
+        raise BackupFailed(
+            f"The temporary file of the backup can't be written ({self._failure}). Free some space"
+            " in /var/tmp, or set TMPDIR to another folder."
+        )
 
     def query(self, statement: str, *values: Any) -> Awaitable[list[Any]]:
         return self.run(lambda: self.db.execute(statement, values).fetchall())
@@ -58,7 +72,8 @@ async def open_scratch() -> AsyncIterator[Scratch]:
     async with threads(1) as (run, stack):
         db = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         stack.callback(db.close)
-        cache_kib = BACKUP_SCRATCH_BYTES // KIB
+        db.execute("PRAGMA journal_mode = OFF")
+        db.execute(f"PRAGMA cache_size = -{BACKUP_SCRATCH_BYTES // KIB}")
         # One open transaction, so that pages are written only when the cache is full.
-        db.executescript(f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{cache_kib}; BEGIN")
+        db.execute("BEGIN")
         yield Scratch(db, run)

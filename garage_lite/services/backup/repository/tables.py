@@ -17,6 +17,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +29,9 @@ from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter, read
 from garage_lite.services.backup.repository.pack import Kind
 
 CHUNK_BYTES: Final = 256 * KIB
+_TEXT_ERRORS: Final = "surrogatepass"
+"""Settings hold paths, which need not be UTF-8."""
+_HASH_BYTES: Final = 32
 _ROW_BYTES: Final = 8
 _EXTERNAL_BYTES: Final = 40
 
@@ -50,7 +54,9 @@ class Manifest:
 
 async def write_manifest(writer: BlobWriter, manifest: Manifest) -> list[str]:
     """Return the value of `Generation.manifest`."""
-    data = msgpack.packb([manifest.settings, [(int(t), c) for t, c in manifest.tables.items()]])
+    tables = [(int(table), chunks) for table, chunks in manifest.tables.items()]
+    data = msgpack.packb([manifest.settings, tables], unicode_errors=_TEXT_ERRORS)
+    assert decode_manifest(data) is not None, "the manifest could not be read again"
     return [
         (await writer.store(Kind.METADATA, data[at : at + MIB])).hex()
         for at in range(0, len(data), MIB)
@@ -59,22 +65,60 @@ async def write_manifest(writer: BlobWriter, manifest: Manifest) -> list[str]:
 
 async def read_manifest(blobs: Blobs, pieces: Sequence[str]) -> Manifest:
     """Raises BackupDamaged."""
+    data = b"".join([await blobs.read(bytes.fromhex(piece)) for piece in pieces])
+    if (manifest := decode_manifest(data)) is None:
+        raise BackupDamaged("the list of a generation's contents is not valid")
+    return manifest
+
+
+def _is_hash(value: object) -> bool:
+    return isinstance(value, bytes) and len(value) == _HASH_BYTES
+
+
+def _are_chunks(chunks: list[Chunk]) -> bool:
+    return all(
+        isinstance(first, bytes) and _is_hash(base) and (changes is None or _is_hash(changes))
+        for first, base, changes in chunks
+    ) and all(one.first < other.first for one, other in pairwise(chunks))
+
+
+def decode_manifest(data: bytes) -> Manifest | None:
+    """Return None if it is not valid."""
     try:
-        data = b"".join([await blobs.read(bytes.fromhex(piece)) for piece in pieces])
-        settings, tables = msgpack.unpackb(data)
-        return Manifest(settings, {n: [Chunk(*each) for each in chunks] for n, chunks in tables})
-    except (ValueError, TypeError) as error:
-        raise BackupDamaged("the list of a generation's contents is not valid") from error
+        settings, listed = msgpack.unpackb(data, unicode_errors=_TEXT_ERRORS)
+        tables = {number: [Chunk(*each) for each in chunks] for number, chunks in listed}
+    except (ValueError, TypeError, OverflowError):
+        return None
+    is_valid = all(type(number) is int and _are_chunks(each) for number, each in tables.items())
+    return Manifest(settings, tables) if is_valid and isinstance(settings, dict) else None
+
+
+def _is_external(value: object) -> bool:
+    if not isinstance(value, tuple) or len(value) != 2:
+        return False
+    return _is_hash(value[0]) and type(value[1]) is int and value[1] >= 0
+
+
+def decode_rows(data: bytes) -> dict[bytes, Any] | None:
+    """Return the rows of a base or of its changes, or None if they are not valid."""
+    try:
+        rows = dict(msgpack.unpackb(data, use_list=False))
+    except (ValueError, TypeError, OverflowError):
+        return None
+    for key, value in rows.items():
+        if type(key) is not bytes or not (
+            type(value) is bytes or value is None or _is_external(value)
+        ):
+            return None
+    return rows
 
 
 async def _read_rows(blobs: Blobs, blob: bytes | None) -> dict[bytes, Any]:
     if blob is None:
         return {}
-    content = await blobs.read(blob)
-    try:
-        return await blobs.run(lambda: dict(msgpack.unpackb(content, use_list=False)))
-    except (ValueError, TypeError) as error:
-        raise BackupDamaged(f"the rows in {blob.hex()[:16]} are not valid") from error
+    if (rows := await blobs.run(decode_rows, await blobs.read(blob))) is None:
+        raise BackupDamaged(f"the rows in {blob.hex()[:16]} are not valid")
+    return rows
 
 
 async def read_chunk(blobs: Blobs, chunk: Chunk) -> list[Row]:
@@ -116,7 +160,8 @@ async def visit_rows(
             changes = await _read_rows(blobs, blob)
             replaced_in_all.intersection_update(changes)
             changed.update(row for row in changes.items() if row[1] is not None)
-        return [*(row for row in rows.items() if row[0] not in replaced_in_all), *changed]
+        kept = (row for row in rows.items() if row[0] not in replaced_in_all)
+        return [*(row for row in kept if row[1] is not None), *changed]
 
     async with read_ahead(read, by_base) as batches:
         async for rows in batches:
@@ -144,6 +189,7 @@ class _TableWriter:
         self._writer, self._batches = writer, batches
         self.chunks: list[Chunk] = []
         self._ahead: Sequence[Row] = ()
+        self._last: list[Row] = []
         self._waiting: list[Row] = []
         """Rows for the next new base."""
         self._waiting_bytes = 0
@@ -156,7 +202,9 @@ class _TableWriter:
             while not self._ahead:
                 if (batch := await anext(self._batches, None)) is None:
                     return rows
-                self._ahead = batch
+                checked = [*self._last, *batch]
+                assert all(a[0] < b[0] for a, b in pairwise(checked)), "rows are out of order"
+                self._ahead, self._last = batch, checked[-1:]
             ahead = self._ahead
             count = len(ahead) if end is None else bisect_left(ahead, end, key=itemgetter(0))
             rows += ahead[:count]
