@@ -1,0 +1,115 @@
+"""Fuzz targets for the files of a backup.
+
+The inputs get valid checksums and names, as anyone can give them in a backup that is not encrypted.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+
+import msgpack
+from blake3 import blake3
+
+from garage_lite.core.block import format as block_format
+from garage_lite.services.backup import format1
+from garage_lite.services.backup.repository import blobs, pack, retention, root, tables
+from garage_lite.services.backup.repository.keys import Keys
+from garage_lite.services.backup.repository.pack import Kind, PackBuilder
+from tests.fuzz.target import Target
+from tests.services.backup.repository.memory import Memory, ignore
+from tests.sim.harness.loop import run
+
+HASH = bytes(range(32))
+
+# --- the root, without its first line and its checksum
+
+
+def check_root(data):
+    header, newline, body = (b"garage-lite backup\n" + data).rpartition(b"\n")
+    header += newline
+    file = header + root.checksum_line(header, body) + body
+    if root.format_of(file) == 1:
+        found = format1.decode_index(file)
+    else:
+        sealed = root.parse_root(file)
+        found = sealed and root.open_root(sealed, Keys(HASH if sealed.wrapped else None))
+    if found is None:
+        return False
+    again = root.open_root(root.parse_root(root.encode_root(found, Keys(), bytes)), Keys())
+    assert json.dumps(asdict(again)) == json.dumps(asdict(found))
+    assert found.retained().generations[:1] == found.generations[:1]
+    return True
+
+
+def _root_seeds():
+    summary = root.Summary(1_700_000_000_000, "attic", "0.2.0", 1, 2, 3, 4)
+    generation = root.Generation(summary, [HASH.hex()], 5, 6, 0, ["lost"], ["ab"], {"a": 1})
+    new = root.Root("id", 1, root.Owner("a", "b"), retention.Retention(), (generation,))
+    lines = root.encode_root(new, Keys(), bytes).splitlines()
+    old = {**asdict(generation), "settings": {"a": 1}, "metadata": {"a": []}, "block_list": []}
+    return [
+        b"\n".join([*lines[1:3], lines[4]]),
+        f"format 1\nnode {'a' * 64}\nstore {'b' * 32}\n{json.dumps([old])}".encode(),
+    ]
+
+
+# --- a byte that is 2 for an index file, and a pack
+
+
+async def _read_pack(data):
+    name = Keys().name_of(pack.contents_at_end(data[1:]))
+    memory = Memory(stored={pack.path_of(Kind.INDEX if data[:1] == b"\2" else 0, name): data[1:]})
+    async with memory.session() as writer:
+        await writer.blobs.scratch.query(
+            "INSERT INTO needed (blob) SELECT DISTINCT blob FROM blobs"
+        )
+        async with writer.blobs.read_needed() as batches:
+            found = [blob async for batch in batches for blob in batch]
+        assert all(blake3(blob.content).digest() == blob.name for blob in found if blob.stored)
+        damaged = await writer.blobs.check(ignore, everything=True)
+        assert damaged or all(blob.stored for blob in found)
+        return not damaged and not writer.blobs.is_index_damaged
+
+
+def check_pack(data):
+    return run(_read_pack(data))
+
+
+def _pack_seed(kind, *contents):
+    builder = PackBuilder(kind, bytes(16))
+    for content in contents:
+        builder.add(*blobs.stored_form(content))
+    return bytes([kind]) + b"".join(builder.finish(Keys()).file)
+
+
+# --- a manifest, or the rows of a chunk
+
+
+def check_tables(data):
+    manifest, rows = tables.decode_manifest(data), tables.decode_rows(data)
+    for chunks in manifest.tables.values() if manifest else ():
+        assert [each.first for each in chunks] == sorted({each.first for each in chunks})
+        assert all(len(each.base.hex()) == 64 for each in chunks)
+    for key, value in sorted((rows or {}).items()):
+        assert isinstance(key, bytes)
+        assert value is None or isinstance(value, bytes) or len(value[0].hex()) == 64
+    return manifest is not None or rows is not None
+
+
+TARGETS = {
+    "backup-root": Target(check_root, [root, retention, format1], _root_seeds()),
+    "backup-packs": Target(
+        check_pack,
+        [pack, blobs, block_format],
+        [_pack_seed(Kind.DATA, b"plain", b"text " * 30), _pack_seed(Kind.INDEX, bytes(range(17)))],
+    ),
+    "backup-tables": Target(
+        check_tables,
+        [tables],
+        [
+            msgpack.packb([{"a": 1}, [[16, [[b"a", HASH, None], [b"b", HASH, HASH]]]]]),
+            msgpack.packb([[b"a", b"value"], [b"b", None], [b"c", [HASH, 300]]]),
+        ],
+    ),
+}
