@@ -121,7 +121,13 @@ def runtime_settings(version: str) -> dict[str, Any]:
     """Return the part of the image's configuration that says how to run it."""
     return {
         "User": f"{USER_ID}:{USER_ID}",
-        "Env": ["PATH=/usr/bin", "LANG=C.UTF-8", f"GARAGE_LITE_VOLUME={VOLUME}"],
+        # A backup needs temporary files, and the volume may be the only place that is writable.
+        "Env": [
+            "PATH=/usr/bin",
+            "LANG=C.UTF-8",
+            f"GARAGE_LITE_VOLUME={VOLUME}",
+            f"TMPDIR={VOLUME}",
+        ],
         # The kernel drops signals to process 1 until it has handlers, so without tini a SIGTERM
         # during startup would be lost.
         "Entrypoint": ["/usr/bin/tini", "--", "garage-lite"],

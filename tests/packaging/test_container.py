@@ -141,6 +141,8 @@ def test_it_serves_stops_and_keeps_its_data(box):
     box.s3("/photos/cat", "-X", "PUT", "--data-binary", "x" * 10_000)
     assert box.execute("garage-lite", "setup-code").strip()
     assert 'name="code"' in box.curl(CONSOLE_PORT, "/", "--location")
+    box.execute("garage-lite", "backup", "create", f"{MOUNT_POINT}/copy")
+    assert f"TMPDIR={MOUNT_POINT}" in box.settings["Env"]
     assert "lego version" in box.execute("lego", "--version")
     assert box.stop() == 0 and "Stopped" in box.log.read_text()
     assert {path.stat().st_uid for path in box.volume.rglob("*")} == {container.USER_ID}
