@@ -16,7 +16,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 
-_BOUND_ROW: Final = local_row(Table.NODE, b"newest stamp")
+BOUND_ROW: Final = local_row(Table.NODE, b"newest stamp")
 _AHEAD_US: Final = 1_000_000
 """How far the persisted bound runs ahead, so that it is written at most once a second."""
 
@@ -28,7 +28,7 @@ class Timestamps:
         self._replica = replica
         self._cluster = cluster
         self._clock = clock
-        stored = replica.durable.get(_BOUND_ROW)
+        stored = replica.durable.get(BOUND_ROW)
         self._bound = int.from_bytes(stored, "big") if stored else 0
         self._hybrid = HybridClock(self._bound)
         self.observe = self._hybrid.observe
@@ -80,4 +80,4 @@ class Timestamps:
 
 
 def _bound_row(bound: int) -> Update:
-    return Update(_BOUND_ROW, bound.to_bytes(8, "big"))
+    return Update(BOUND_ROW, bound.to_bytes(8, "big"))

@@ -1,11 +1,14 @@
 """Decides where a restore puts the node's directories and each of its settings files.
 
 A configuration file that exists decides the directories and is never changed. Otherwise the one in
-the backup is written, with new paths if the node moves. Nothing here writes.
+the backup is written, with new paths if the node moves. A cluster's backup has the settings of the
+member that made it, from which a restore takes all but its place in the cluster. Nothing here
+writes.
 """
 
 from __future__ import annotations
 
+import base64
 import copy
 import json
 import re
@@ -19,13 +22,15 @@ from garage_lite.config.joined import JOINED_NAME
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
+from garage_lite.config.secret_files import RPC_SECRET_BYTES
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.health.backups import SECRETS_NAME
 from garage_lite.core.limits import MIB
-from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES
+from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
 from garage_lite.services.backup.cluster_keys import restored_key_file
-from garage_lite.services.backup.format import BackupFailed
 from garage_lite.services.backup.host import Host, is_within, parent_of
+from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.settings import (
     CERTIFICATE_SETTINGS,
     CONFIG_NAME,
@@ -38,6 +43,14 @@ from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
 SAVED_CONFIG_NAME: Final = "garage.toml.from-backup"
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
+_PEER_SETTINGS: Final = ("bootstrap_peers", "consul_discovery", "kubernetes_discovery")
+_MEMBER_SETTINGS: Final = (
+    *_PEER_SETTINGS,
+    *("rpc_secret", "rpc_secret_file", "rpc_public_addr", "rpc_public_addr_subnet"),
+    "data_replication_factor",
+)
+_FORMER_SECRET: Final = "former rpc_secret"
+"""The entry that marks the result of `for_new_cluster`."""
 Table = dict[str, Any]
 
 
@@ -75,6 +88,11 @@ class Plan:
     """What the user should know about the settings."""
 
     @property
+    def node(self) -> bytes:
+        """The id of the restored node."""
+        return self.files[f"{self.metadata_dir}/{PUBLIC_NAME}"] or b""
+
+    @property
     def start_command(self) -> str:
         if self.appliance == parent_of(APPLIANCE_CONFIG_FILE):
             return "systemctl start garage-lite"
@@ -85,10 +103,33 @@ class Plan:
         return f"garage-lite -c {shlex.quote(self.config_file or '')} server"
 
 
+def for_new_cluster(host: Host, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a cluster member's settings with a new key and secret, and without its peers.
+
+    The old members may still exist. They must neither find nor accept the restored node, whose
+    rows are out of date. Raises BackupFailed.
+    """
+    saved = saved_files(settings)
+    joined = _parse(saved.pop(JOINED_NAME, b""), "The saved joined.toml")
+    former = saved.get("rpc_secret_file", b"").decode().strip()
+    saved[SECRET_NAME] = key_from_seed(host.entropy.token(SEED_BYTES)).secret
+    saved["rpc_secret_file"] = f"{host.entropy.token(RPC_SECRET_BYTES).hex()}\n".encode()
+    if CONFIG_NAME in saved:
+        before = _parse(saved[CONFIG_NAME], "The saved configuration")
+        table = {name: value for name, value in before.items() if name not in _MEMBER_SETTINGS}
+        table["replication_factor"] = "auto"
+        if (joined | before).get("rpc_admission", "secret") != "secret":
+            table["rpc_admission"] = "explicit"
+        saved[CONFIG_NAME] = _toml(table)
+    files = {name: base64.b64encode(content).decode() for name, content in saved.items()}
+    return {**settings, "files": files, _FORMER_SECRET: former}
+
+
 def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -> Plan:
     """Return the plan for a backup with these settings. This blocks. Raises GarageLiteError."""
     saved = saved_files(settings)
     config_file, appliance = _locate(host, settings, wanted)
+    is_new = _FORMER_SECRET in settings
     if config_file is None:
         assert wanted.embedded is not None
         plan = _directories(host, embedded_table(wanted.embedded), None, None)
@@ -110,11 +151,14 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
             plan = plan_restore(
                 host, {**settings, "kind": kind}, replace(wanted, config_file=beside)
             )
+            same = "addresses" if is_new else "id and addresses"
             plan.notes.append(
-                f"{config_file} and its node are unchanged. This copy has the same id and"
-                " addresses, so do not run both."
+                f"{config_file} and its node are unchanged. This copy has the same {same}, so do"
+                " not run both."
             )
             return plan
+        if is_new:
+            _refuse_peers(host, _parse(text, config_file), config_file, settings[_FORMER_SECRET])
     else:
         plan = _with_new_config(host, settings, config_file, appliance, wanted)
     own = _own_files(plan, saved)
@@ -122,7 +166,28 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
         own[plan.key_file] = restored_key_file(host, plan.key_file, saved[CLUSTER_KEYS_NAME])
         plan.notes.append(f"The cluster key is in {plan.key_file}.")
     plan.files = own | plan.files
+    if is_new:
+        plan.notes.append(
+            "This is the first node of a new cluster, with a new id and a new RPC secret. It holds"
+            " the only copy of the data until you add nodes. Those must start empty. It does not"
+            " write into the old cluster's backups, so schedule its own in a new place."
+        )
     return plan
+
+
+def _refuse_peers(host: Host, table: Table, config_file: str, former_secret: str) -> None:
+    """Raise BackupFailed if a configuration would connect the node to an existing cluster."""
+    secret = table.get("rpc_secret", "")
+    if path := table.get("rpc_secret_file"):
+        secret = (read_whole(host.files, typed_path(path), MIB) or b"").decode(errors="replace")
+    found = [name for name in _PEER_SETTINGS if table.get(name)]
+    if former_secret and secret.strip().lower() == former_secret:
+        found.insert(0, "the old cluster's rpc_secret")
+    if found:
+        raise BackupFailed(
+            f"A cluster's backup is restored as a new cluster of one node, but {config_file} has"
+            f" {' and '.join(found)}. Change that file, or move it away. Nothing was changed."
+        )
 
 
 def _locate(
@@ -223,6 +288,8 @@ def _with_new_config(
     _set_addresses(table, wanted.addresses)
     plan = _directories(host, table, config_file, appliance)
     _add_named_files(host, plan, table, saved)
+    if _FORMER_SECRET in settings:  # An old member may have left its secret there.
+        plan.files[host.resolve(table["rpc_secret_file"])] = saved["rpc_secret_file"]
     plan.files[config_file] = text if text is not None and table == before else _toml(table)
     plan.notes.append(f"The node's settings are in {config_file}.")
     return plan
@@ -278,6 +345,8 @@ def _own_files(plan: Plan, saved: Mapping[str, bytes]) -> dict[str, bytes | None
         f"{plan.metadata_dir}/{PUBLIC_NAME}": saved[SECRET_NAME][SEED_BYTES:],
         f"{plan.metadata_dir}/{JOINED_NAME}": saved.get(JOINED_NAME),
     }
+    if SECRETS_NAME in saved:
+        files[f"{plan.metadata_dir}/{SECRETS_NAME}"] = saved[SECRETS_NAME]
     console = plan.appliance or plan.metadata_dir
     if ACCOUNT_NAME in saved:
         files[f"{console}/{ACCOUNT_NAME}"] = saved[ACCOUNT_NAME]

@@ -1,8 +1,11 @@
-"""Fills an empty, stopped node from a backup.
+"""Restores an empty, stopped node from a backup.
 
-The destination and the whole backup are checked before anything changes. The first change is the
-file RESTORE_MARKER in the metadata directory, and its removal is the last. A node refuses to start
-while it exists, and a restore that finds it may replace whatever an earlier attempt has left.
+The destination and the backup are checked before anything changes. A folder is read in full for
+that. An off-site backup is only checked for missing files, so that it is downloaded once.
+
+The first change is the file RESTORE_MARKER in the metadata directory, and its removal is the last.
+A node refuses to start while it exists, and a restore that finds it may replace whatever an earlier
+attempt has left. It keeps the blocks of that attempt.
 """
 
 from __future__ import annotations
@@ -10,153 +13,176 @@ from __future__ import annotations
 import contextlib
 import json
 import shlex
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.core.block.markers import MARKER_NAME
-from garage_lite.core.block.pack_index import INDEX_TABLES
-from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.context import BlockOptions
-from garage_lite.core.disk.block.directories import (
-    BLOCKS_LOST,
-    NO_SPACE_ERRNOS,
-    forget_directories,
-    forget_placement,
-    is_unused,
-    open_directories,
-)
-from garage_lite.core.disk.block.writes import BlockWrite
+from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
+from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, is_unused
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.high_water import forget_marks
 from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
+from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, examine
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
-from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
-from garage_lite.core.disk.pack.index import PackIndex
-from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError, GarageLiteError
+from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import Progress
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
-from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.node import METALOG, RESTORE_MARKER
-from garage_lite.services.backup.create import Report
-from garage_lite.services.backup.destination import Destination, Plan, plan_restore
-from garage_lite.services.backup.folder import Folder, PieceDamaged
-from garage_lite.services.backup.format import BackupFailed, Generation, Index
-from garage_lite.services.backup.history import RESTORED_STATE, restored_state, saved_losses
+from garage_lite.services.backup.destination import Destination, Plan, for_new_cluster, plan_restore
+from garage_lite.services.backup.filling import Filling
+from garage_lite.services.backup.generations import (
+    DataMissing,
+    choose,
+    need_generations,
+    settings_of,
+)
+from garage_lite.services.backup.history import saved_losses
 from garage_lite.services.backup.host import (
     Host,
-    InThread,
     User,
     is_within,
     nearest_existing,
     parent_of,
     threads,
 )
-from garage_lite.services.backup.source import (
-    PARALLEL_BLOCKS_MAX,
-    Metadata,
-    stored_layout,
-    table_rows,
-)
-from garage_lite.services.backup.verify import Damage, check_generation, stored_blocks
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import Repository, open_repository
+from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
+from garage_lite.services.backup.repository.root import Generation
+from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.verify import Damage, check_generation
 from garage_lite.units import format_size
 
+__all__ = ["DataMissing", "Restored", "restore"]
+
 _USER_TABLES: Final = (Table.BUCKET, Table.KEY, Table.TOKEN, Table.OBJECT, Table.BLOCK_REF)
-_BATCH_BLOCKS: Final = 256
-"""How many blocks share one sync of the packs and one WAL record."""
-
-
-class DataMissing(BackupFailed):
-    """The backup lacks data, so only a partial restore is possible."""
-
-    def __init__(self, cause: str = "", options: str = "") -> None:
-        """`options` names the command's options that would restore the rest."""
-        super().__init__(f"{cause} {options}".rstrip())
-        self.cause = cause
+_PARTIAL: Final = "Pass --partial to restore everything else."
 
 
 @dataclass(frozen=True, slots=True)
 class Restored:
     node: str
+    """The hex id of the node. It is a new one if the generation is a cluster's."""
     generation: Generation
     plan: Plan
     missing_blocks: int
-    """Blocks that the node had lost or that are damaged in the backup."""
+    """Blocks and small values that the node had lost or that are damaged in the backup."""
 
 
 async def restore(
     host: Host,
-    path: str,
+    location: Location,
     destination: Destination,
-    report: Report,
+    report: Callable[[Progress], None],
     *,
     partial: bool = False,
     last_complete: bool = False,
+    at_ms: int | None = None,
     log_file_bytes: int = LOG_FILE_BYTES,
 ) -> Restored:
-    """Restore the backup in `path`. On return the node is durable and may be started.
+    """Restore a generation. On return the node is durable and may be started.
 
-    `partial` accepts a backup that lacks blocks. `last_complete` chooses the newest generation for
-    which the node had lost nothing. Raises GarageLiteError.
+    `partial` accepts a backup that lacks blocks. See `choose` for the choice of the generation.
+    Raises GarageLiteError.
     """
-    folder = Folder(host.files, path)
-    async with threads(PARALLEL_BLOCKS_MAX) as (run, stack):
-        with folder.explaining_errors():
-            await run(folder.finished_index)
-            await run(stack.enter_context, host.lock_folder(path, to_write=False))
-            index = await run(folder.finished_index)
-            generation = _choose(index, partial, last_complete)
-            plan = await run(plan_restore, host, generation.settings, destination)
-            target = _Target(host, plan, destination, stack)
-            await run(target.check, generation, path)
-            _check_damage(await check_generation(folder, generation, run, report), path, partial)
-            await run(target.check, generation, path)
+    async with open_repository(host, location) as repository, threads(1) as (run, locks):
+        generation = choose(
+            repository.root, at_ms=at_ms, last_complete=last_complete, partial=partial
+        )
+        try:
+            settings = await settings_of(repository, generation)
+            if generation.members:
+                settings = for_new_cluster(host, settings)
+            plan = await run(plan_restore, host, settings, destination)
+            target = _Target(host, plan, destination, locks)
+            await run(target.check, generation, location)
+            await _check_backup(repository, generation, report, partial)
+            await run(target.check, generation, location)
+        except BackupDamaged as error:
+            raise _unusable(repository, error.message) from error
+        except OSError as error:
+            raise _interrupted(error, has_begun=False) from error
+        filling = Filling(host, repository, generation, plan, report, log_file_bytes)
         try:
             await run(target.begin)
-            for name, pieces in generation.metadata.items():
-                report(Progress("restore", 0, generation.summary.blocks))
-                await run(folder.extract, pieces, f"{target.metalog}/{name}")
-            await run(host.files.sync_directory, target.metalog)
-            copy = _BlockCopy(host, folder, generation, run, report, partial)
-            await copy.into(plan, log_file_bytes)
-            for loss in saved_losses(generation):
+            await filling.run()
+            missing = filling.missing_blocks + filling.missing_values
+            if generation.format1 is not None:  # Its list of blocks leaves out the lost ones.
+                missing += generation.lost_blocks
+            if filling.first_missing and missing > generation.lost_blocks and not partial:
+                cause = await repository.blobs.describe_damage(filling.first_missing)
+                raise DataMissing(
+                    f"The backup in {location.address} is damaged: {cause} (blocks affected:"
+                    f" {missing}). The node will not start until a restore has finished.",
+                    _PARTIAL,
+                )
+            for loss in _losses(generation, filling.missing_values, host.clock.now_ms()):
                 await run(record_loss, host.files, plan.metadata_dir, loss)
             await run(target.finish)
+        except DataMissing:
+            raise
         except (OSError, GarageLiteError) as error:
             raise _interrupted(error, await run(host.files.exists, target.marker)) from error
-    return Restored(index.owner.node, generation, plan, copy.missing)
+    return Restored(plan.node.hex(), generation, plan, missing)
 
 
-def _choose(index: Index, partial: bool, last_complete: bool) -> Generation:
-    newest, oldest = index.generations[0], index.generations[-1]
-    if last_complete:
-        if not oldest.is_complete:
-            raise BackupFailed("The folder holds no complete backup. Use --partial instead.")
-        return oldest
-    if not newest.is_complete and not partial:
-        older = ", or --last-complete for the older, complete one" if oldest.is_complete else ""
-        raise DataMissing(
-            f"The newest backup is incomplete. {newest.problems[0]}. Nothing was changed.",
-            f"Pass --partial to restore everything else{older}.",
-        )
-    return newest
+def _losses(generation: Generation, missing_values: int, now_ms: int) -> list[Loss]:
+    """Return the losses of the restored node, except missing blocks, which it finds by itself."""
+    detail = f"small objects or K2V items that were damaged in the backup: {missing_values}"
+    lost = [Loss(LossKind.ROWS_LOST, now_ms, (detail,), is_final=True)] if missing_values else []
+    return [*saved_losses(generation), *lost]
 
 
-def _check_damage(damage: Damage, path: str, partial: bool) -> None:
+async def _check_backup(
+    repository: Repository,
+    generation: Generation,
+    report: Callable[[Progress], None],
+    partial: bool,
+) -> None:
+    if repository.location.is_folder or generation.format1 is not None:
+        damage = await check_generation(repository, generation, report)
+    else:
+        report(Progress("verify"))
+        damage = await _missing_files(repository, generation)
     if damage.metadata:
-        raise BackupFailed(
-            f"The backup in {path} can't be restored: {damage.named[0]}. Nothing was changed."
-        )
+        raise _unusable(repository, damage.named[0])
     if damage.blocks and not partial:
         raise DataMissing(
-            f"The backup in {path} is damaged: {damage.named[0]} (blocks affected:"
-            f" {damage.blocks}). Nothing was changed.",
-            "Pass --partial to restore everything else.",
+            f"The backup in {repository.location.address} is damaged: {damage.named[0]} (blocks"
+            f" affected: {damage.blocks}). Nothing was changed.",
+            _PARTIAL,
         )
+
+
+async def _missing_files(repository: Repository, generation: Generation) -> Damage:
+    """Find the blobs of a generation that no file lists. Raises BackupDamaged for metadata."""
+    blobs, damage = repository.blobs, Damage()
+    await need_generations(repository, [generation])
+    tables = (await read_manifest(blobs, generation.manifest)).tables.values()
+    metadata = {blob for chunks in tables for each in chunks for blob in (each.base, each.changes)}
+    async for absent in blobs.absent():
+        for (blob,) in absent:
+            if blob in metadata:
+                raise BackupDamaged(await blobs.describe_damage(blob))
+        if not damage.blocks:
+            damage.name(await blobs.describe_damage(absent[0][0]))
+        damage.blocks += len(absent)
+    damage.blocks = max(0, damage.blocks - generation.lost_blocks)
+    return damage
+
+
+def _unusable(repository: Repository, cause: str) -> BackupFailed:
+    others = " Choose another generation with --to." * (len(repository.root.generations) > 1)
+    return BackupFailed(
+        f"The backup in {repository.location.address} can't be restored: {cause}. Nothing was"
+        f" changed.{others}"
+    )
 
 
 def _interrupted(error: OSError | GarageLiteError, has_begun: bool) -> BackupFailed:
@@ -198,11 +224,11 @@ class _Target:
             ) from error
         self._unlocked.remove(directory)
 
-    def check(self, generation: Generation, backup: str) -> None:
+    def check(self, generation: Generation, backup: Location) -> None:
         """Raise BackupFailed unless the node is stopped and empty, and the backup fits."""
         plan = self._plan
         for directory in (plan.metadata_dir, *self._data_paths):
-            if is_within(directory, self._host.resolve(backup)):
+            if backup.is_folder and is_within(directory, self._host.resolve(backup.address)):
                 raise BackupFailed(f"{directory} is inside the backup. Choose another place.")
         for directory in list(self._unlocked):
             if self._files.exists(f"{directory}/lock"):
@@ -244,15 +270,10 @@ class _Target:
             for name in subdirectories
         ):
             return False
-        with contextlib.ExitStack() as stack:
-            try:
-                metadata = Metadata(self._host, self.metalog, stack)
-                layout = stored_layout(metadata.rows)
-            except GarageLiteError:  # what can't be read may be data
-                return False
-            if metadata.damage or (layout is not None and len(layout.nodes()) > 1):
-                return False
-            return not any(next(table_rows(metadata.rows, table), None) for table in _USER_TABLES)
+        try:
+            return _is_unused_store(self._host, self.metalog)
+        except GarageLiteError:  # what can't be read may be data
+            return False
 
     def _check_space(self, generation: Generation) -> None:
         files = self._files
@@ -324,79 +345,22 @@ class _Target:
         files.sync_directory(plan.metadata_dir)
 
 
+def _is_unused_store(host: Host, directory: str) -> bool:
+    """This blocks. Raises GarageLiteError."""
+    findings, new_id = Findings(), host.entropy.token(16)
+    found = examine(host.files, directory, SUFFIX_BYTES, new_id, findings, cache_bytes=MIB)
+    with contextlib.closing(found) as rows:
+        if any(
+            each.severity is Severity.DAMAGE and each.check != REDUNDANCY_CHECK
+            for each in findings.reported
+        ):
+            return False
+        if (layout := rows.get(LAYOUT_ROW)) and len(LayoutHistory.decode(layout).nodes()) > 1:
+            return False
+        scans = (rows.scan(bytes((table,)), bytes((table + 1,))) for table in _USER_TABLES)
+        return not any(keys for batches in scans for keys, _ in batches)
+
+
 def _marker_line(path: str) -> bytes:
     """Return the line of RESTORE_MARKER that claims a data directory for the restore."""
     return json.dumps(path).encode() + b"\n"
-
-
-class _BlockCopy:
-    """Opens the restored metadata, attaches the data directories to it, and stores the blocks."""
-
-    def __init__(
-        self,
-        host: Host,
-        folder: Folder,
-        generation: Generation,
-        run: InThread,
-        report: Report,
-        partial: bool,
-    ) -> None:
-        self._host, self._folder, self._generation = host, folder, generation
-        self._run, self._report, self._partial = run, report, partial
-        self.missing = generation.lost_blocks
-        self._done = self._size = 0
-
-    async def into(self, plan: Plan, log_file_bytes: int) -> None:
-        host = self._host
-        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=log_file_bytes)
-        directory = f"{plan.metadata_dir}/{METALOG}"
-        store = await MetadataStore.open(host.files, directory, host.clock, host.entropy, options)
-        async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_callback(store.close)
-            await store.raise_format()
-            for table in INDEX_TABLES:  # they describe the packs of the node that was backed up
-                start = local_row(table, b"")
-                await store.drop_range(start, after_prefix(start))
-            replica = Replica(store)
-            state, index = NodeState(replica, host.clock), PackIndex(replica, host.clock)
-            named = BlockOptions(node=(state.get("owner") or b"").hex())
-            await forget_directories(state)
-            # A node accepts a read-only directory only if it has been writable before.
-            writable = [replace(each, capacity=1, read_only=False) for each in plan.data_dirs]
-            await open_directories(host.files, writable, state, host.entropy, named.node, None)
-            await forget_placement(state)
-            blocks = await PackedBlocks.open(
-                host.files, plan.data_dirs, state, index, host.entropy, named
-            )
-            stack.push_async_callback(blocks.close)
-            async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
-                self._report(Progress("restore", 0, self._generation.summary.blocks))
-            await blocks.enable_packs()
-            blocks.space.limit = None  # It applies again when the node starts.
-            batches = stored_blocks(self._folder, self._generation, self._run, _BATCH_BLOCKS)
-            async for batch in batches:
-                with blocks.begin_write() as write:
-                    await gather_or_cancel(
-                        self._copy(batch, write) for _ in range(PARALLEL_BLOCKS_MAX)
-                    )
-                    await write.sync()
-                    await index.write(write.rows())
-            await state.set(RESTORED_STATE, restored_state(self._generation, host.entropy.token(8)))
-            if self.missing:
-                await state.set(BLOCKS_LOST, b"\x01")
-
-    async def _copy(self, waiting: list[BlockHash], write: BlockWrite) -> None:
-        while waiting:
-            block = waiting.pop()
-            try:
-                stored = await self._run(self._folder.read_block, block)
-            except PieceDamaged:
-                if not self._partial:
-                    raise
-                self.missing += 1
-                continue
-            await write.add_stored([(block, stored)], verify=False, sync=False)
-            self._done += 1
-            self._size += stored.size
-            total = self._generation.summary.blocks
-            self._report(Progress("restore", self._done, total, self._size))

@@ -405,6 +405,22 @@ def _is_store_file(name: str) -> bool:
     return name in (MANIFEST, MANIFEST_COPY) or any(numbers_in([name], p) for p in prefixes)
 
 
+def set_position(files: Files, directory: str, store_id: bytes, sequence: int) -> None:
+    """Give a closed store, all of whose rows are in SSTables, another id and sequence number.
+
+    A crash can leave the store unusable. Raises OSError or StorageFailed.
+    """
+    names = files.names(directory)
+    manifest = decode_manifest(read_whole(files, f"{directory}/{MANIFEST}") or b"")
+    used = [*numbers_in(names, LOG_PREFIX), *numbers_in(names, SPARE_PREFIX)]
+    for name in names:
+        if name.startswith((LOG_PREFIX, SEQUENCE_PREFIX)):
+            files.remove(f"{directory}/{name}")
+    next_number = max([manifest.next_number, *(number + 1 for number in used)])
+    moved = replace(manifest, store_id=store_id, sequence=sequence, next_number=next_number)
+    write_manifest(files, directory, moved)
+
+
 def has_manifest(names: Sequence[str]) -> bool:
     return MANIFEST in names or MANIFEST_COPY in names
 

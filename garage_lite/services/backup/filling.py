@@ -1,0 +1,307 @@
+"""Writes a generation's rows and blocks into the stores of an empty, stopped node.
+
+A generation of format 1 has the files of a metadata store, which are copied. For the others a new
+store is filled. It then gets the id and the sequence number that the node's store had at the time
+of the backup, so that destinations and former peers recognize it, and see that it went back.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.pack_index import INDEX_TABLES, decode_location, location_row
+from garage_lite.core.cluster.agreed_time import STATE_NAME as RUNNING_TIME
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.node_state import NodeState, state_row
+from garage_lite.core.cluster.timestamps import BOUND_ROW
+from garage_lite.core.disk.block.context import BlockOptions
+from garage_lite.core.disk.block.directories import (
+    BLOCKS_LOST,
+    forget_directories,
+    forget_placement,
+    open_directories,
+)
+from garage_lite.core.disk.lsm.recovery import set_position
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.disk.replica import Replica
+from garage_lite.core.health.backups import STATE_NAMES, Progress
+from garage_lite.core.ids import BlockHash, NodeId
+from garage_lite.core.layout.roles import Parameters
+from garage_lite.core.limits import TRANSACTION_BYTES_MAX
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_prefix,
+    catalog_row,
+    local_row,
+    rest_of,
+    table_of,
+)
+from garage_lite.core.quorum import Consistency
+from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.node import METALOG
+from garage_lite.services.backup.contents import LOCAL_TABLES, TABLES
+from garage_lite.services.backup.derived import DerivedRows
+from garage_lite.services.backup.destination import Plan
+from garage_lite.services.backup.format1 import extract_metadata
+from garage_lite.services.backup.generations import need_generations
+from garage_lite.services.backup.history import RESTORED_STATE, restored_state
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.opening import Repository
+from garage_lite.services.backup.reading import needed_blobs
+from garage_lite.services.backup.repository.root import Generation
+from garage_lite.services.backup.repository.tables import read_manifest, scan
+
+_BATCH_BLOCKS: Final = 256
+"""How many blocks share one sync of the packs and one WAL record."""
+_ROW_OVERHEAD_BYTES: Final = 16
+_MEMBER_SETTINGS: Final = tuple(
+    catalog_row(Table.SETTING, name) for name in (b"events:", b"recovery-kits", b"router-ports")
+)
+"""The beginnings of the settings that describe a cluster's members."""
+_KEPT_STATE: Final = frozenset(map(state_row, (RUNNING_TIME, *STATE_NAMES)))
+"""With the backup schedule, the owner is alerted until the new cluster has a destination."""
+
+
+def is_for_new_cluster(key: bytes) -> bool:
+    """Return whether a row of a cluster's backup belongs on the first node of a new cluster."""
+    if table_of(key) in LOCAL_TABLES:
+        return key in _KEPT_STATE
+    return not key.startswith(_MEMBER_SETTINGS)
+
+
+class Filling:
+    """One restore's writes. Methods raise GarageLiteError or OSError."""
+
+    def __init__(
+        self,
+        host: Host,
+        repository: Repository,
+        generation: Generation,
+        plan: Plan,
+        report: Callable[[Progress], None],
+        log_file_bytes: int,
+    ) -> None:
+        self._host, self._repository, self._generation = host, repository, generation
+        self._plan, self._report, self._log_file_bytes = plan, report, log_file_bytes
+        self._blobs = repository.blobs
+        self._directory = f"{plan.metadata_dir}/{METALOG}"
+        self._done = self._size = 0
+        self.missing_blocks = self.missing_values = 0
+        self.first_missing: bytes | None = None
+
+    async def run(self) -> None:
+        """Fill the node. What the backup lacks is counted and left out."""
+        host, generation = self._host, self._generation
+        self._progress()
+        await self._blobs.need_nothing()
+        if generation.format1 is not None:
+            await extract_metadata(self._repository, generation, host.files, self._directory)
+            await need_generations(self._repository, [generation])
+        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=self._log_file_bytes)
+        store = await MetadataStore.open(
+            host.files, self._directory, host.clock, host.entropy, options
+        )
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(store.close)
+            await store.raise_format()
+            replica = Replica(store)
+            state = NodeState(replica, host.clock)
+            if generation.format1 is None:
+                await self._write_rows(store, replica)
+            if generation.members:
+                await self._start_cluster(replica, state)
+            async with self._open_blocks(store, replica, state) as blocks:
+                is_resumed = await self._skip_present(store)
+                await self._copy_blocks(blocks)
+            await state.set(RESTORED_STATE, restored_state(generation, host.entropy.token(8)))
+            # An interrupted restore of another generation may have left blocks that nothing needs.
+            if self.missing_blocks or generation.lost_blocks or is_resumed:
+                await state.set(BLOCKS_LOST, b"\x01")
+            if generation.format1 is not None or generation.members:
+                return
+            await store.flush()
+        owner = self._repository.root.owner
+        is_owner = owner.node == self._plan.node.hex()
+        position = (
+            bytes.fromhex(owner.store) if is_owner else store.position[0],
+            generation.history.get("sequence", 0),
+        )
+        await self._repository.run(set_position, host.files, self._directory, *position)
+
+    def _progress(self) -> None:
+        total = max(self._done, self._generation.summary.blocks)
+        self._report(Progress("restore", self._done, total, self._size))
+
+    # --- rows
+
+    async def _write_rows(self, store: MetadataStore, replica: Replica) -> None:
+        """Write all rows, and leave their blocks as the needed blobs."""
+        blobs, scratch = self._blobs, self._blobs.scratch
+        manifest = await read_manifest(blobs, self._generation.manifest)
+        derived = DerivedRows(replica.latest, self._host.clock.now_ms())
+        await scratch.query(
+            "CREATE TABLE external (blob, key, PRIMARY KEY (blob, key)) WITHOUT ROWID"
+        )
+        await scratch.query("CREATE TABLE listed (blob)")
+        for table in TABLES:
+            async with contextlib.aclosing(scan(blobs, manifest.tables.get(table, ()))) as batches:
+                async for rows in batches:
+                    if self._generation.members:
+                        rows = [row for row in rows if is_for_new_cluster(row[0])]
+                    whole = [(key, value) for key, value in rows if isinstance(value, bytes)]
+                    await scratch.for_each(
+                        "INSERT INTO external VALUES (?, ?)",
+                        [(value[0], key) for key, value in rows if not isinstance(value, bytes)],
+                    )
+                    completed, blocks = derived.complete(whole)
+                    await self._commit(store, completed)
+                    await scratch.for_each("INSERT INTO listed VALUES (?)", zip(blocks))
+                    self._progress()
+        await self._write_external_values(store, derived)
+        await self._need_from("listed")
+        # A single node takes no timestamp from its rows, because it has issued them all.
+        bound = int.from_bytes(store.get(BOUND_ROW) or b"", "big")
+        made_us = self._generation.summary.made_ms * 1000 if self._generation.members else 0
+        if (newest := max(derived.newest_us, made_us)) > bound:
+            await self._commit(store, {BOUND_ROW: newest.to_bytes(8, "big")})
+
+    async def _need_from(self, table: str) -> None:
+        await self._blobs.need_nothing()
+        statement = f"INSERT OR IGNORE INTO needed (blob) SELECT blob FROM {table} ORDER BY blob"
+        await self._blobs.scratch.query(statement)
+
+    async def _write_external_values(self, store: MetadataStore, derived: DerivedRows) -> None:
+        await self._need_from("external")
+        async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
+            async for batch in batches:
+                contents = {blob.name: blob.content for blob in batch}
+                async for users in self._users_of(list(contents)):
+                    rows = []
+                    for name, key in users:
+                        if (content := contents[name]) is not None:
+                            rows.append((key, content))
+                        else:
+                            self.missing_values += 1
+                            self.first_missing = self.first_missing or name
+                    await self._commit(store, derived.complete(rows)[0])
+                self._progress()
+
+    async def _users_of(self, names: Sequence[bytes]) -> AsyncIterator[list[tuple[bytes, bytes]]]:
+        """Yield each of these external values with the key of each row that has it."""
+        for at in range(0, len(names), _BATCH_BLOCKS):
+            some = names[at : at + _BATCH_BLOCKS]
+            statement = (
+                f"SELECT blob, key FROM external WHERE blob IN ({','.join('?' * len(some))})"
+            )
+            async for users in self._blobs.scratch.batches(statement, *some):
+                yield users
+
+    async def _commit(self, store: MetadataStore, rows: Mapping[bytes, bytes | None]) -> None:
+        """Write rows in records of a size that the WAL accepts."""
+        limit = min(TRANSACTION_BYTES_MAX, self._log_file_bytes) * 3 // 4
+        record: list[tuple[bytes, bytes | None]] = []
+        size = 0
+        for key, value in rows.items():
+            more = _ROW_OVERHEAD_BYTES + len(key) + len(value or b"")
+            if record and size + more > limit:
+                await store.room()
+                await store.commit(record)
+                record, size = [], 0
+            record.append((key, value))
+            size += more
+        if record:
+            await store.room()
+            await store.commit(record)
+
+    async def _start_cluster(self, replica: Replica, state: NodeState) -> None:
+        """Make the node the owner of the rows, and the only member of a first layout."""
+        files, node = self._host.files, NodeId(self._plan.node)
+
+        def capacity() -> int:
+            disks = {
+                files.device(each.path): files.total_bytes(each.path)
+                for each in self._plan.data_dirs
+                if not each.read_only
+            }
+            return sum(disks.values())
+
+        await state.set("owner", node)
+        layout = ClusterLayout(
+            replica, self._host.clock, node, Parameters(1), Consistency.CONSISTENT, None
+        )
+        await layout.use_single_node(await self._repository.run(capacity))
+
+    # --- blocks
+
+    @contextlib.asynccontextmanager
+    async def _open_blocks(
+        self, store: MetadataStore, replica: Replica, state: NodeState
+    ) -> AsyncIterator[PackedBlocks]:
+        """Attach the data directories to the restored metadata."""
+        host, directories = self._host, self._plan.data_dirs
+        for table in INDEX_TABLES:  # they describe the packs of the node that was backed up
+            start = local_row(table, b"")
+            await store.drop_range(start, after_prefix(start))
+        named = BlockOptions(node=(state.get("owner") or b"").hex())
+        await forget_directories(state)
+        # A node accepts a read-only directory only if it has been writable before.
+        writable = [replace(each, capacity=1, read_only=False) for each in directories]
+        await open_directories(host.files, writable, state, host.entropy, named.node, None)
+        await forget_placement(state)
+        index = PackIndex(replica, host.clock)
+        blocks = await PackedBlocks.open(host.files, directories, state, index, host.entropy, named)
+        try:
+            async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
+                self._progress()
+            await blocks.enable_packs()
+            blocks.space.limit = None  # It applies again when the node starts.
+            yield blocks
+        finally:
+            await blocks.close()
+
+    async def _skip_present(self, store: MetadataStore) -> bool:
+        """Stop needing the good blocks of an interrupted restore. Return whether it left any."""
+        start, has_any = location_row(b""), False
+        for keys, values in store.scan(start, after_prefix(start)):
+            has_any = has_any or bool(keys)
+            good = [
+                (rest_of(key),)
+                for key, value in zip(keys, values, strict=True)
+                if not decode_location(value).quarantined
+            ]
+            await self._blobs.scratch.for_each("DELETE FROM needed WHERE blob = ?", good)
+            self._done += len(good)
+        return has_any
+
+    async def _copy_blocks(self, blocks: PackedBlocks) -> None:
+        async with contextlib.aclosing(self._good_blocks()) as batches:
+            batch = await anext(batches, None)
+            while batch is not None:
+                with blocks.begin_write() as write:
+                    count = 0
+                    while batch is not None and count + len(batch) <= _BATCH_BLOCKS:
+                        await write.add_stored(batch, verify=False, sync=False)
+                        count += len(batch)
+                        self._done += len(batch)
+                        self._size += sum(stored.size for _, stored in batch)
+                        self._progress()
+                        batch = await anext(batches, None)
+                    await write.sync()
+                    await blocks.index.write(write.rows())
+
+    async def _good_blocks(self) -> AsyncGenerator[list[tuple[BlockHash, StoredBlock]], None]:
+        async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
+            async for batch in batches:
+                good = [(BlockHash(name), stored) for name, stored, _ in batch if stored]
+                if len(good) < len(batch):
+                    self.missing_blocks += len(batch) - len(good)
+                    bad = next(blob.name for blob in batch if not blob.stored)
+                    self.first_missing = self.first_missing or bad
+                for at in range(0, len(good), _BATCH_BLOCKS):
+                    yield good[at : at + _BATCH_BLOCKS]
