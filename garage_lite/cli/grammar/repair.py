@@ -80,6 +80,8 @@ COMMANDS: Final = (
         value_option("--metadata-dir", "DIR", "Read this metadata directory offline", kind="file"),
         _data_dirs("to read offline"),
         value_option("--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects"),
+        value_option("--from-backup", "DEST", "Read this backup instead of a node", kind="file"),
+        value_option("--to", "TIME", "Use the newest generation at or before this time"),
         run="local.export:export",
     ),
 )

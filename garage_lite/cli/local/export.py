@@ -24,6 +24,7 @@ from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
+from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.plurals import format_count
@@ -98,7 +99,7 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
         source = await _open_source(context, stack, output)
         for warning in source.bucket.warnings:
             output.line(f"WARNING: {warning}")
-        kind = "node" if isinstance(source, OnlineSource) else "disks"
+        kind = {OnlineSource: "node", OfflineSource: "disks"}.get(type(source), "backup")
         header = bucket_record(source.bucket, kind, all_versions, SystemClock().now_ms())
         try:
             folder = await in_thread(stack.enter_context, open_folder(path, source.bucket.id))
@@ -134,6 +135,10 @@ async def _open_source(
 ) -> ExportSource:
     """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
     values, name = context.values, context.values["bucket"]
+    if values["from_backup"] is not None:
+        return await _open_backup(context, stack, output)
+    if values["to"] is not None:
+        raise CommandFailed("--to needs --from-backup")
     use_disks = values["offline"] or values["metadata_dir"] is not None or bool(values["data_dir"])
     use_disks = use_disks or values["cluster_key_file"] is not None
     if use_disks and values["rpc_host"] is not None:
@@ -169,6 +174,40 @@ async def _open_source(
     return offline
 
 
+async def _open_backup(
+    context: Context, stack: contextlib.AsyncExitStack, output: _Output
+) -> ExportSource:
+    from garage_lite.cli.local.backup_location import location_of, time_ms
+    from garage_lite.services.backup.generations import choose, shown_time
+    from garage_lite.services.backup.host import Host
+    from garage_lite.services.backup.opening import open_repository
+    from garage_lite.services.export.from_backup import backup_source
+
+    host, values, name = Host(), context.values, context.values["bucket"]
+    others = (values["rpc_host"], values["metadata_dir"], values["data_dir"] or None)
+    if values["offline"] or any(each is not None for each in others):
+        raise CommandFailed("--from-backup cannot be combined with options that name a node")
+    at_ms, given = time_ms(values["to"]), values["cluster_key_file"]
+    keys = ClusterKeys() if given is None else (await in_thread(_named_keys, given)).keys
+    location = await location_of(context, host, values["from_backup"])
+    if location.is_folder:
+        await in_thread(_check_outside, values["dir"], [location.address], "the backup")
+    repository = await stack.enter_async_context(open_repository(host, location))
+    generation = choose(repository.root, at_ms=at_ms, partial=True)
+    made = shown_time(generation)
+    output.line(f"Exporting {name} from the backup in {location.address}, as of {made}.")
+    output.progress.show("Reading the metadata")
+    return await stack.enter_async_context(backup_source(host, repository, generation, name, keys))
+
+
+def _named_keys(path: str) -> KeyFile:
+    """Load the file of --cluster-key-file. This blocks."""
+    named = load_cluster_keys(LocalFiles(), [path])
+    if not named.keys.ids():
+        raise CommandFailed(named.problem or f"{path} does not exist or holds no cluster key")
+    return named
+
+
 def _cluster_keys(context: Context, metadata_dir: str) -> KeyFile:
     """Load the keys of the stopped node, and those of --cluster-key-file. This blocks."""
     files, given = LocalFiles(), context.values["cluster_key_file"]
@@ -176,9 +215,7 @@ def _cluster_keys(context: Context, metadata_dir: str) -> KeyFile:
     if context.values["metadata_dir"] is None:
         paths = list(context.config.cluster_key_paths)
     if given is not None:
-        named = load_cluster_keys(files, [given])
-        if not named.keys.ids():
-            raise CommandFailed(named.problem or f"{given} does not exist or holds no cluster key")
+        _named_keys(given)
         paths.append(given)
     return load_cluster_keys(files, paths)
 
@@ -192,13 +229,13 @@ def _node_directories(context: Context) -> tuple[str, list[str]]:
     return context.config.metadata_dir, [each.path for each in context.config.data_dir]
 
 
-def _check_outside(path: str, directories: Sequence[str]) -> None:
+def _check_outside(
+    path: str, directories: Sequence[str], what: str = "the node's directory"
+) -> None:
     for directory in directories:
         real = os.path.realpath(directory)
         if os.path.commonpath([real, os.path.realpath(path)]) == real:
-            raise CommandFailed(
-                f"{path} is inside the node's directory {directory}. Choose another directory."
-            )
+            raise CommandFailed(f"{path} is inside {what} {directory}. Choose another directory.")
 
 
 def _lock_metadata(directory: str, stack: contextlib.AsyncExitStack) -> bool:

@@ -1,19 +1,20 @@
 """The export source that reads the disks of a stopped node, which may be damaged.
 
 It writes nothing there, and needs neither the node's key nor the cluster's secret. SSE-S3
-objects need the cluster key.
+objects need the cluster key. The source that reads a backup shares `StoredSource` with it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from garage_lite.core.block.pack_format import Location
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
-from garage_lite.core.disk.lsm.salvage import ReadableRows
+from garage_lite.core.disk.lsm.salvage import Gap, ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import ClusterKeyUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
@@ -42,6 +43,7 @@ from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 
 T = TypeVar("T")
+P = TypeVar("P", bound=tuple[Any, ...])
 
 _SHOWN_MAX: Final = 100
 """Maximum number of buckets in an error message, and of damaged key ranges in the report."""
@@ -51,16 +53,30 @@ _CLUSTER_WARNING: Final = (
 )
 
 
-class OfflineSource:
-    def __init__(
-        self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str, keys: ClusterKeys
-    ) -> None:
-        """Find a bucket by alias or id prefix. This blocks. Raises ExportFailed."""
+class Rows(Protocol):
+    """The part of `ReadableRows` that an export uses."""
+
+    @property
+    def losses(self) -> Sequence[str]: ...
+
+    @property
+    def notes(self) -> Sequence[str]: ...
+
+    def get(self, key: bytes) -> bytes | None: ...
+
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]: ...
+
+    def gaps(self, start: bytes, end: bytes) -> list[Gap]: ...
+
+
+class StoredSource(Generic[P], ABC):
+    """A bucket in rows that do not change. A subclass reads its blocks, by places of type P."""
+
+    def __init__(self, rows: Rows, bucket_id: BucketId, keys: ClusterKeys) -> None:
+        """This blocks."""
         self._rows = rows
-        self._blocks = blocks
         self._cluster_keys = keys
         self._reading_rows = asyncio.Lock()
-        bucket_id = _find_bucket(rows, name)
         self._prefix = rowkeys.in_bucket(Table.OBJECT, bucket_id)
         self._gaps = rows.gaps(self._prefix, after_prefix(self._prefix))
         settings = _decoded(
@@ -70,7 +86,18 @@ class OfflineSource:
         counters = _decoded(rows.get(rowkeys.counter_row(bucket_id)), Counters.decode)
         self.bucket = BucketFacts(bucket_id, settings, counters.objects if counters else None)
         self._describe_damage()
-        self._describe_cluster()
+
+    @abstractmethod
+    def _locate(self, block: BlockHash) -> P:
+        """Return what `_read_block` needs. This blocks, and may read rows."""
+
+    @abstractmethod
+    async def _read_block(self, place: P) -> bytes:
+        """Return a verified block. Raises StorageFailed."""
+
+    def _inline(self, row: bytes) -> bytes | P | None:
+        """Return inline content, or its place. This blocks."""
+        return self._rows.get(row)
 
     def _describe_damage(self) -> None:
         bucket = self.bucket
@@ -78,7 +105,6 @@ class OfflineSource:
             f"{note}. The last writes may be lost, including newer versions of objects."
             for note in self._rows.notes
         ]
-        bucket.warnings += self._blocks.unusable_directories()
         bucket.damage += [
             f"{loss}. Any object may be missing, out of date or deleted."
             for loss in self._rows.losses
@@ -103,25 +129,6 @@ class OfflineSource:
     def _name_at(self, row: bytes, otherwise: str) -> str:
         is_inside = row.startswith(self._prefix)
         return f'"{key_text(rowkeys.object_name_of(row))}"' if is_inside else otherwise
-
-    def _describe_cluster(self) -> None:
-        history = _decoded(self._rows.get(LAYOUT_ROW), LayoutHistory.decode)
-        if history is None:
-            self.bucket.warnings.append(
-                "The cluster layout cannot be read. If this node belongs to a cluster, the export"
-                " may be partial or out of date."
-            )
-            return
-        owner = self._rows.get(rowkeys.local_row(Table.NODE, b"state/owner"))
-        if len({*history.nodes(), *([owner] if owner else [])}) > 1:
-            self.bucket.warnings.append(_CLUSTER_WARNING)
-            lookup = Lookup(history, Consistency.CONSISTENT)
-            partition = rowkeys.partition_of_row(self._prefix)
-            if owner and lookup.ready and not lookup.holds(NodeId(owner), partition):
-                self.bucket.damage.append(
-                    "The layout assigns this bucket's list of objects to other nodes. Export it"
-                    " from one of those."
-                )
 
     async def _next(self, iterator: Iterator[T]) -> T | None:
         """Advance an iterator that reads rows. Only one thread may do that at a time."""
@@ -148,35 +155,26 @@ class OfflineSource:
         pieces = self._pieces(version, key)
         try:
             while (piece := await self._next(pieces)) is not None:
-                yield piece if isinstance(piece, bytes) else await self._block(*piece)
+                place, cipher, offset = piece
+                content = place if isinstance(place, bytes) else await self._read_block(place)
+                yield await in_thread(cipher.decrypt, content, offset) if cipher else content
         except StorageFailed as error:
             raise Unreadable(error.message) from error
 
-    async def _block(
-        self, block: BlockHash, location: Location | None, cipher: SseCipher | None, offset: int
-    ) -> bytes:
-        try:
-            content = (await in_thread(self._blocks.get_at, block, location)).content
-        except StorageFailed:
-            async with self._reading_rows:  # the index may be wrong, so search the packs
-                content = (await in_thread(self._blocks.get, block)).content
-        return content if cipher is None else await in_thread(cipher.decrypt, content, offset)
-
     def _pieces(
         self, version: ObjectVersion, key: ContentKey | None
-    ) -> Iterator[bytes | tuple[BlockHash, Location | None, SseCipher | None, int]]:
-        """Yield a version's inline content, or the arguments of `_block` for each of its blocks."""
+    ) -> Iterator[tuple[bytes | P, SseCipher | None, int]]:
+        """Yield a version's inline content or the places of its blocks, with cipher and offset."""
         if not version.size:
             return
         encryption = version.meta.encryption
         if encryption is not None and encryption.wrapped_key is not None:
             key = self._object_key(encryption.wrapped_key)
         if version.kind is VersionKind.INLINE:
-            content = self._rows.get(rowkeys.inline_row(self.bucket.id, version.id))
+            content = self._inline(rowkeys.inline_row(self.bucket.id, version.id))
             if not content:
                 raise StorageFailed("the metadata row that holds its content is lost")
-            cipher = cipher_for(encryption, key, DataId(version.id))
-            yield content if cipher is None else cipher.decrypt(content, 0)
+            yield content, cipher_for(encryption, key, DataId(version.id)), 0
             return
         overhead = ENCRYPTION_OVERHEAD if encryption else 0
         for data, size in self._parts(version):
@@ -186,7 +184,7 @@ class OfflineSource:
                 if offset + sum(b.size - overhead for b in blocks) != rowkeys.end_of_page(row):
                     break
                 for block in blocks:
-                    yield block.hash, self._blocks.location(block.hash), cipher, offset
+                    yield self._locate(block.hash), cipher, offset
                     offset += block.size - overhead
             if offset != size:
                 raise StorageFailed("a part of its block list is lost")
@@ -217,7 +215,47 @@ class OfflineSource:
             raise StorageFailed("a part of its part list is lost")
 
 
-def _with_prefix(rows: ReadableRows, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+class OfflineSource(StoredSource[tuple[BlockHash, Location | None]]):
+    def __init__(
+        self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str, keys: ClusterKeys
+    ) -> None:
+        """Find a bucket by alias or id prefix. This blocks. Raises ExportFailed."""
+        super().__init__(rows, find_bucket(rows, name, "on these disks"), keys)
+        self._blocks = blocks
+        self.bucket.warnings += blocks.unusable_directories()
+        self._describe_cluster()
+
+    def _describe_cluster(self) -> None:
+        history = _decoded(self._rows.get(LAYOUT_ROW), LayoutHistory.decode)
+        if history is None:
+            self.bucket.warnings.append(
+                "The cluster layout cannot be read. If this node belongs to a cluster, the export"
+                " may be partial or out of date."
+            )
+            return
+        owner = self._rows.get(rowkeys.local_row(Table.NODE, b"state/owner"))
+        if len({*history.nodes(), *([owner] if owner else [])}) > 1:
+            self.bucket.warnings.append(_CLUSTER_WARNING)
+            lookup = Lookup(history, Consistency.CONSISTENT)
+            partition = rowkeys.partition_of_row(self._prefix)
+            if owner and lookup.ready and not lookup.holds(NodeId(owner), partition):
+                self.bucket.damage.append(
+                    "The layout assigns this bucket's list of objects to other nodes. Export it"
+                    " from one of those."
+                )
+
+    def _locate(self, block: BlockHash) -> tuple[BlockHash, Location | None]:
+        return block, self._blocks.location(block)
+
+    async def _read_block(self, place: tuple[BlockHash, Location | None]) -> bytes:
+        try:
+            return (await in_thread(self._blocks.get_at, *place)).content
+        except StorageFailed:
+            async with self._reading_rows:  # the index may be wrong, so search the packs
+                return (await in_thread(self._blocks.get, place[0])).content
+
+
+def _with_prefix(rows: Rows, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield the rows with a prefix, except the empty ones, which record a removal."""
     for keys, values in rows.scan(prefix, after_prefix(prefix)):
         yield from (row for row in zip(keys, values, strict=True) if row[1])
@@ -230,7 +268,7 @@ def _decoded(value: bytes | None, decode: Callable[[bytes], T]) -> T | None:
     return None
 
 
-def _find_bucket(rows: ReadableRows, name: str) -> BucketId:
+def find_bucket(rows: Rows, name: str, where: str) -> BucketId:
     """Find a bucket by global alias, else by local alias, else by id prefix."""
     aliases: dict[Any, list[str]] = {}
     for row, value in _with_prefix(rows, rowkeys.catalog_row(Table.ALIAS, b"")):
@@ -256,11 +294,11 @@ def _find_bucket(rows: ReadableRows, name: str) -> BucketId:
     if len(matches) == 1:
         return matches[0]
     problem = f"{name} matches several buckets" if matches else f"no bucket {name} was found"
-    lines = [f"{problem} on these disks."]
+    lines = [f"{problem} {where}."]
     if rows.losses or rows.gaps(b"", rowkeys.catalog_row(Table.KEY, b"")):
         lines.append("The metadata is damaged, so a bucket or its name may be lost.")
     shown = sorted(matches or names)
-    lines.append("Name one of these by its alias or id:" if shown else "They hold no buckets.")
+    lines.append("Name one of these by its alias or id:" if shown else "There are no buckets.")
     for each in shown[:_SHOWN_MAX]:
         label = ", ".join(names[each]) or _first_key(rows, each)
         lines.append(f"  {each.hex()[:16]}  {printable(label)}")
@@ -269,7 +307,7 @@ def _find_bucket(rows: ReadableRows, name: str) -> BucketId:
     raise ExportFailed("\n".join(lines))
 
 
-def _buckets_with_objects(rows: ReadableRows) -> Iterator[BucketId]:
+def _buckets_with_objects(rows: Rows) -> Iterator[BucketId]:
     start = bytes((Table.OBJECT,))
     end = after_prefix(start)
     while row := next((keys[0] for keys, _ in rows.scan(start, end) if keys), None):
@@ -277,7 +315,7 @@ def _buckets_with_objects(rows: ReadableRows) -> Iterator[BucketId]:
         start = after_prefix(rowkeys.bucket_prefix_of(row))
 
 
-def _first_key(rows: ReadableRows, bucket: BucketId) -> str:
+def _first_key(rows: Rows, bucket: BucketId) -> str:
     """Describe a bucket that has no name."""
     for row, _ in _with_prefix(rows, rowkeys.in_bucket(Table.OBJECT, bucket)):
         return f"(no name; its first key is {key_text(rowkeys.object_name_of(row))})"
