@@ -39,7 +39,7 @@ class ConditionKind(Enum):
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
     DATA_RECOVERED = "data_recovered"
-    """The peers have restored the metadata or the blocks that the node had lost."""
+    """The peers or a backup have restored the metadata or the blocks that the node had lost."""
     METADATA_OLDER = "metadata_older"
     WRITES_DISCARDED = "writes_discarded"
     WAL_DAMAGED = "wal_damaged"
@@ -113,6 +113,8 @@ KIND_OF_LOSS: Final = {
 }
 REFUSES_WRITES: Final = "refusesWrites"
 """The detail that says whether a full disk or a wrong clock makes the node refuse writes now."""
+FROM_BACKUP: Final = "backup: "
+"""The start of the reason of a recovery from a backup. The backup's address follows."""
 WENT_BACK: Final = "wentBack"
 """The detail of a clock that no other clock contradicts, but that is behind the node's data. It
 may have been ahead before, and be right now."""
@@ -135,6 +137,8 @@ class HealthCondition:
     @property
     def topic(self) -> str:
         """The name of the texts that describe the condition."""
+        if self.kind is ConditionKind.DATA_RECOVERED and "backup" in self.detail:
+            return "data_healed"
         return "clock_went_back" if self.detail.get(WENT_BACK) else self.kind.value
 
     @property
@@ -395,6 +399,8 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         yield HealthCondition(ConditionKind.OBJECTS_UNREADABLE, me, listed)
     if observed.recovery is not None:
         detail = {"name": name, "at": observed.recovery[0], "reason": observed.recovery[1]}
+        if observed.recovery[1].startswith(FROM_BACKUP):
+            detail["backup"] = observed.recovery[1].removeprefix(FROM_BACKUP)
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
 
 

@@ -9,7 +9,10 @@ import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Notice } from "./status.js";
 
-const topic = ({ kind, detail }) => (detail?.wentBack ? "clock_went_back" : kind);
+function topic({ kind, detail }) {
+  if (kind === "data_recovered" && detail?.backup) return "data_healed";
+  return detail?.wentBack ? "clock_went_back" : kind;
+}
 
 const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_clock: ["settings"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };
 
