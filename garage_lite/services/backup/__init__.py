@@ -15,7 +15,11 @@ metadata, so a backup does not depend on how the block store arranges its files.
     create         copies a source into a folder
     verify         checks every file of a folder
     destination    decides where a restore puts the node and its settings
-    restore        fills an empty node from a folder
+    restore        checks a backup and an empty node, and restores the one into the other
+    filling        writes a generation into the stores of that node
+    derived        derives the rows that a generation leaves out
+    reading        reads a set of blobs from a backup of either format
+    healing        replaces the lost blocks of a single node from its backups
     service        the running node's part: snapshots, the hold on blocks and the schedule
     operations     the admin operations
     remote         the RPC by which a command uses a running node as its source
