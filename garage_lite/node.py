@@ -27,7 +27,12 @@ from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.flush import BucketFlush
-from garage_lite.core.cluster.sync.losses import LOSS_FACT, LossTracker, watch_changes
+from garage_lite.core.cluster.sync.losses import (
+    LOSS_FACT,
+    UNACCEPTED_FACT,
+    LossTracker,
+    watch_changes,
+)
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
@@ -502,6 +507,7 @@ def _connect_losses(losses: LossTracker, space: StorageSpace, peers: Peers) -> N
     space.has_loss = lambda: losses.is_in_doubt
     if isinstance(peers, Mesh):
         peers.publish_fact(LOSS_FACT, lambda: losses.has_lost_rows)
+        peers.publish_fact(UNACCEPTED_FACT, lambda: losses.has_unaccepted_loss)
 
 
 def _peer_has_lost_rows(peers: Peers, layout: ClusterLayout) -> bool:

@@ -11,8 +11,14 @@ metadata, so a backup does not depend on how the block store arranges its files.
     settings       collects a node's key, configuration and secrets
     cluster_keys   collects and restores the cluster keys of SSE-S3
     history        decides whether a node's state may replace a backup
-    source         a consistent view of a node, from a snapshot or from a stopped node's files
-    create         copies a source into a folder
+    contents       the tables of a generation, and the blobs that its rows refer to
+    source         what a backup reads from; a single node's snapshot or stopped files
+    snapshot       takes and removes a running node's snapshot
+    cluster_source a cluster as a source
+    running        makes a running node a source
+    staging        finds the rows that a generation keeps
+    copying        copies the rows and blocks of a source
+    create         adds a generation to a backup
     verify         checks every file of a folder
     destination    decides where a restore puts the node and its settings
     restore        checks a backup and an empty node, and restores the one into the other

@@ -1,4 +1,4 @@
-"""The cluster keys in a backup. They are stored in its index, as a key file among the settings.
+"""The cluster keys in a backup. They are stored as a key file among a generation's settings.
 
 A backup that lacks a key in use is incomplete, so it never replaces the last complete one, which
 may hold the only copy of that key. Every function blocks.
@@ -7,34 +7,28 @@ may hold the only copy of that key. Every function blocks.
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from garage_lite.config import Config
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
-from garage_lite.core.disk.lsm.doctor import ExaminedStore
-from garage_lite.core.errors import DamagedRow
 from garage_lite.core.store.keyring.key_file import (
     decode_key_file,
     encode_key_file,
     load_cluster_keys,
     read_key_file,
 )
-from garage_lite.core.store.keyring.records import stored_records
-from garage_lite.services.backup.format import BackupFailed
+from garage_lite.core.store.keyring.records import KeyRecord
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.repository.backend import BackupFailed
 
 
 def collect_keys(
-    host: Host, config: Config, rows: ExaminedStore, settings: Mapping[str, Any]
+    host: Host, config: Config, records: Sequence[KeyRecord], settings: Mapping[str, Any]
 ) -> tuple[frozenset[str], list[str]]:
     """Add the node's cluster keys to the files in `settings`. Return their ids, and a problem for
     each key that it lacks."""
     keys = load_cluster_keys(host.files, config.cluster_key_paths).keys
-    try:
-        records = stored_records(rows)
-    except DamagedRow:  # It is reported as damage of the metadata.
-        records = []
     if keys.ids():
         settings["files"][CLUSTER_KEYS_NAME] = base64.b64encode(encode_key_file(keys)).decode()
     path = config.cluster_key_paths[0]

@@ -1,295 +1,197 @@
-"""Copies a source into a backup folder. The same code runs in the command and in the node.
+"""Adds a generation to a backup. The same code runs in the command and in the node.
 
-The source's blocks and the previous block list are both in hash order. They are compared one page
-at a time, so memory use does not depend on the number of blocks. The blocks that a page adds are
-read in the order of the packs, which spares a hard disk long seeks.
+A run makes all new packs durable, then replaces the root, and only then removes what no generation
+needs. The packs of an interrupted run are found again by the next one.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import Final
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.health.backups import GoodBackup, Progress
-from garage_lite.core.ids import BlockHash
-from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.services.backup.folder import Folder, PieceDamaged, claim
-from garage_lite.services.backup.format import (
-    BLOCK_RECORD,
-    BLOCKS,
-    LOST,
-    METADATA,
-    PIECE_BYTES,
+from garage_lite.services.backup.contents import TABLES
+from garage_lite.services.backup.copying import Copy
+from garage_lite.services.backup.copying import Report as Report
+from garage_lite.services.backup.format1 import convert
+from garage_lite.services.backup.generations import prune_repository
+from garage_lite.services.backup.history import ADVICE, Saved
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import Repository, claim_repository
+from garage_lite.services.backup.repository.backend import (
+    BackupDamaged,
     BackupFailed,
-    Generation,
-    Index,
+    DestinationFull,
 )
-from garage_lite.services.backup.history import ADVICE, UNREADABLE_ADVICE, Saved
-from garage_lite.services.backup.host import Host, InThread, threads
-from garage_lite.services.backup.source import (
-    PAGE_BLOCKS,
-    PARALLEL_BLOCKS_MAX,
-    BackupSource,
-    Contents,
+from garage_lite.services.backup.repository.blobs import BlobWriter
+from garage_lite.services.backup.repository.retention import Retention
+from garage_lite.services.backup.repository.root import Generation, Root, Summary
+from garage_lite.services.backup.repository.tables import (
+    Chunk,
+    Manifest,
+    read_manifest,
+    write_manifest,
+    write_table,
 )
+from garage_lite.services.backup.source import BackupSource
+from garage_lite.services.backup.staging import Staging
 
-Report = Callable[[Progress], None]
-_LIST_PIECE_BYTES: Final = PIECE_BYTES // 4
-_SORTED_BLOCKS: Final = 8192
-"""The blocks of a page. They take about 2 MiB."""
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Created:
-    index: Index
+    root: Root
     copied_blocks: int
     copied_bytes: int
 
     @property
     def generation(self) -> Generation:
-        return self.index.generations[0]
+        return self.root.generations[0]
 
 
 async def create(
     host: Host,
     source: BackupSource,
-    path: str,
+    location: Location,
     report: Report,
     *,
     force: bool = False,
     check_all: bool = False,
+    retention: Retention | None = None,
+    may_create: bool = True,
 ) -> Created:
-    """Bring the backup in `path` up to date, and return once it is durable.
+    """Add a generation to the backup at `location`, and return once it is durable.
 
-    `check_all` reads the blocks that the folder already has and replaces damaged ones, as a run
-    does after a verification has found damage. See `claim` for `force`. The result may be
-    incomplete; see `Generation.problems`. Raises GarageLiteError, and the previous backup is then
-    still whole.
+    `check_all` reads all that the backup already has and replaces what is damaged, as a run does
+    after a verification has found damage. `retention` replaces the backup's policy. See
+    `claim_repository` for `force` and `may_create`. The result may be incomplete; see
+    `Generation.problems`. Raises GarageLiteError, and every generation that the policy keeps is
+    then still whole.
     """
-    folder = Folder(host.files, path)
-    async with threads(PARALLEL_BLOCKS_MAX) as (run, locks):
-        with folder.explaining_errors():
-            index = await run(claim, host, folder, source.claimant, locks, force)
-            check_all = check_all or await run(lambda: folder.damage_found)
-            mount = await run(host.mount_point, path)
-            await run(folder.check_present)
-            await _compare(source, path, index)
-            report(Progress("snapshot"))
-            contents = await source.begin(path, mount)
-            copy = _Copy(source, contents, folder, run, report)
-            try:
-                generation = await copy.generation(None if check_all else index)
-            except OSError as error:
-                if error.errno in NO_SPACE_ERRNOS:
-                    # Otherwise these pieces would keep the disk full, even after their objects
-                    # have been deleted.
-                    with contextlib.suppress(OSError, PieceDamaged):
-                        await _remove_unneeded(folder, index, run)
-                raise
-            index = await run(_commit, folder, index, generation)
-            report(Progress("cleanup", size=copy.copied_bytes))
-            try:
-                await _remove_unneeded(folder, index, run)
-            except PieceDamaged:
-                # Without the list of the last complete backup, any block may be one of its own.
-                if generation.is_complete:
-                    raise
+    claimant, address = source.claimant, location.address
+    async with (
+        claim_repository(host, location, claimant, force=force, create=may_create) as repository,
+        contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer,
+    ):
+        await _compare(source, address, repository.root)
+        report(Progress("snapshot"))
+        await source.begin(address, repository.mount or None)
+        try:
+            await convert(repository, writer)
+            await _check(repository, report, check_all)
+            generation, copied_blocks = await _write_generation(source, repository, writer, report)
+            old = repository.root
+            generations = (generation, *old.generations)
+            root = replace(old, retention=retention or old.retention, generations=generations)
+            await repository.commit(root.retained())
+        except DestinationFull:
+            if location.is_folder:
+                await _free_added_packs(repository, writer)
+            raise
+        copied_bytes, summary, seen = writer.written_bytes, generation.summary, repository.seen
+        await source.committed(address, seen)
+        await repository.set_damage_found(False)
+        report(Progress("cleanup", size=copied_bytes))
+        await _prune(repository, writer)
+        if repository.seen != seen:
+            await source.committed(address, repository.seen)
     if generation.is_complete:
-        summary = generation.summary
-        await source.succeeded(GoodBackup(summary.made_ms, path, summary.objects, generation.size))
-    return Created(index, copy.copied_blocks, copy.copied_bytes)
-
-
-async def _compare(source: BackupSource, path: str, index: Index) -> None:
-    """Have a node that is behind the folder record a loss, so that this run is incomplete and
-    keeps the complete backup. An incomplete backup would be replaced, so the run is refused."""
-    for newest in index.generations[:1]:
-        if await source.compare(path, Saved.of(newest)) and not newest.is_complete:
-            raise BackupFailed(
-                f"{path} holds a newer backup than the state that this node was restored to. It is"
-                f" incomplete, and was left unchanged. {ADVICE}."
-            )
-
-
-async def _remove_unneeded(folder: Folder, index: Index, run: InThread) -> None:
-    steps = folder.remove_unneeded(index)
-    while await run(next, steps, True) is None:
-        pass
-
-
-def _commit(folder: Folder, index: Index, generation: Generation) -> Index:
-    for directory in (METADATA, BLOCKS, ""):
-        folder.sync(directory)
-    index = index.with_generation(generation)
-    folder.write_index(index)
-    folder.set_damage_found(False)
-    return index
-
-
-class _PreviousSizes:
-    """The sizes that the previous block list records, looked up in hash order. Methods block."""
-
-    def __init__(self, folder: Folder, index: Index | None) -> None:
-        self._records = self._readable_records(folder, index)
-        self._block, self._size = b"", LOST
-
-    @staticmethod
-    def _readable_records(folder: Folder, index: Index | None) -> Iterator[tuple[bytes, int]]:
-        if index is not None and index.generations:
-            # Blocks that a damaged list does not cover are read and verified instead.
-            with contextlib.suppress(PieceDamaged):
-                yield from folder.block_records(index.generations[0])
-
-    def of(self, block: BlockHash) -> int | None:
-        while self._block < block:
-            self._block, self._size = next(self._records, (b"\xff" * 33, LOST))
-        return self._size if self._block == block and self._size != LOST else None
-
-
-class _Copy:
-    """One run's copy of the metadata and the blocks."""
-
-    def __init__(
-        self,
-        source: BackupSource,
-        contents: Contents,
-        folder: Folder,
-        run: InThread,
-        report: Report,
-    ) -> None:
-        self._source, self._contents, self._folder = source, contents, folder
-        self._run, self._report = run, report
-        self.copied_blocks = self.copied_bytes = 0
-        self._done = self._block_bytes = self._lost = 0
-        self._unsynced: set[int] = set()
-        """The first hash bytes, and so the directories, of the blocks that are new in the list."""
-
-    async def generation(self, previous: Index | None) -> Generation:
-        """Store all pieces of the new generation. Pieces that `previous` lists are not read."""
-        contents = self._contents
-        metadata = await self._copy_metadata()
-        block_list = await self._copy_blocks(_PreviousSizes(self._folder, previous))
-        for first_byte in sorted(self._unsynced):
-            await self._run(self._folder.sync, f"{BLOCKS}/{first_byte:02x}")
-        problems = list(contents.damage)
-        if self._lost:
-            problems.append(f"Blocks that the node has lost: {self._lost}")
-            problems += [f"Incomplete object: {n}" for n in await self._source.damaged_objects()]
-            if UNREADABLE_ADVICE not in problems:
-                problems.append(UNREADABLE_ADVICE)
-        return Generation(
-            contents.summary,
-            contents.settings,
-            metadata,
-            block_list,
-            sum(contents.files.values()),
-            self._block_bytes,
-            self._lost,
-            problems,
+        await source.succeeded(
+            GoodBackup(summary.made_ms, address, summary.objects, generation.size)
         )
+    return Created(repository.root, copied_blocks, copied_bytes)
 
-    async def _store_metadata(self, content: bytes) -> str:
-        piece, written = await self._run(self._folder.store_metadata, content)
-        self.copied_bytes += written
-        return piece
 
-    async def _copy_metadata(self) -> dict[str, list[str]]:
-        files = self._contents.files
-        done, total = 0, sum(-(-size // PIECE_BYTES) for size in files.values())
-        pieces: dict[str, list[str]] = {name: [] for name in files}
-        for name, size in files.items():
-            for offset in range(0, size, PIECE_BYTES):
-                self._report(Progress("metadata", done, total, self.copied_bytes))
-                content = await self._source.read(name, offset)
-                if len(content) != min(PIECE_BYTES, size - offset):
-                    raise BackupFailed(f"The metadata file {name} changed while it was copied.")
-                pieces[name].append(await self._store_metadata(content))
-                done += 1
-        return pieces
-
-    async def _copy_blocks(self, previous: _PreviousSizes) -> list[str]:
-        pieces: list[str] = []
-        records = bytearray()
-        page: list[BlockHash] = []
-        while page := await self._page(page[-1] if page else None):
-            sizes = await self._copy_page(page, previous)
-            for block in page:
-                if block in sizes:
-                    records += BLOCK_RECORD.pack(block, sizes[block])
-            self._block_bytes += sum(sizes.values())
-            if len(records) >= _LIST_PIECE_BYTES:
-                pieces.append(await self._store_metadata(bytes(records)))
-                records.clear()
-        if records:
-            pieces.append(await self._store_metadata(bytes(records)))
-        return pieces
-
-    async def _page(self, after: BlockHash | None) -> list[BlockHash]:
-        page: list[BlockHash] = []
-        while len(page) < _SORTED_BLOCKS and (more := await self._source.blocks(after)):
-            page += more
-            after = more[-1]
-        return page
-
-    async def _in_pack_order(self, blocks: list[BlockHash]) -> list[BlockHash]:
-        positions: list[int] = []
-        for start in range(0, len(blocks), PAGE_BLOCKS):
-            positions += await self._source.positions(blocks[start : start + PAGE_BLOCKS])
-        return [blocks[at] for at in sorted(range(len(blocks)), key=positions.__getitem__)]
-
-    async def _copy_page(
-        self, page: Sequence[BlockHash], previous: _PreviousSizes
-    ) -> dict[BlockHash, int]:
-        """Return the size to record for each block, leaving out those that nothing needs."""
-        sizes: dict[BlockHash, int] = {}
-        for start in range(0, len(page), PAGE_BLOCKS):
-            unchanged = await self._run(
-                self._unchanged, page[start : start + PAGE_BLOCKS], previous
+async def _compare(source: BackupSource, address: str, root: Root) -> None:
+    """Have a node that is behind the backup record a loss, so that this run is incomplete and
+    keeps the complete generations. An incomplete one might be dropped, so the run is refused."""
+    claimant = source.claimant
+    for newest in root.generations[:1]:
+        if claimant.members and (newest.members or root.owner != claimant.owner):
+            return  # The state of one member says nothing about the state of the cluster.
+        if await source.compare(address, Saved.of(newest)) and not newest.is_complete:
+            raise BackupFailed(
+                f"{address} holds a newer backup than the state that this node was restored to. It"
+                f" is incomplete, and was left unchanged. {ADVICE}."
             )
-            sizes |= unchanged
-            self._advance(len(unchanged))
-        waiting = iter(await self._in_pack_order([block for block in page if block not in sizes]))
 
-        async def work() -> None:
-            for block in waiting:
-                size = await self._copy_block(block)
-                if size is not None:
-                    sizes[block] = size
-                self._advance(1)
 
-        await gather_or_cancel(work() for _ in range(self._contents.parallel_blocks))
-        return sizes
+async def _check(repository: Repository, report: Report, check_all: bool) -> None:
+    """Forget the damaged blobs, so that they are copied again."""
+    done = size = 0
 
-    def _unchanged(
-        self, blocks: Sequence[BlockHash], previous: _PreviousSizes
-    ) -> dict[BlockHash, int]:
-        return {
-            block: size
-            for block in blocks
-            if (size := previous.of(block)) is not None
-            and self._folder.good_block_size(block, size) == size
-        }
+    def advance(blobs: int, length: int) -> None:
+        nonlocal done, size
+        done, size = done + blobs, size + length
+        report(Progress("verify", done, 0, size))
 
-    async def _copy_block(self, block: BlockHash) -> int | None:
-        self._unsynced.add(block[0])
-        size = await self._run(self._folder.good_block_size, block, None)
-        if size is not None:  # for example, from an interrupted run
-            return size
-        stored = await self._source.block(block)
-        if stored is None:
-            if not await self._source.is_loss(block):
-                return None
-            self._lost += 1
-            return LOST
-        size = await self._run(self._folder.write_block, block, stored)
-        self.copied_blocks += 1
-        self.copied_bytes += size
-        return size
+    await repository.blobs.check(advance, everything=check_all or await repository.damage_found())
 
-    def _advance(self, blocks: int) -> None:
-        self._done += blocks
-        total = self._contents.summary.blocks
-        self._report(Progress("blocks", self._done, total, self.copied_bytes))
+
+async def _write_generation(
+    source: BackupSource, repository: Repository, writer: BlobWriter, report: Report
+) -> tuple[Generation, int]:
+    """Store all that a new generation needs. Return it, and the number of copied blocks."""
+    blobs = repository.blobs
+    staging = await blobs.scratch.run(Staging, blobs.scratch.db, blobs.has)
+    copy = Copy(source, writer, staging, report)
+    totals = await copy.everything()
+    origin = await source.origin()
+    previous = await _previous_tables(repository)
+    tables: dict[int, list[Chunk]] = {}
+    for table in TABLES:
+        if chunks := await write_table(writer, copy.kept_rows(table), previous.get(table, ())):
+            tables[table] = chunks
+    manifest = await write_manifest(writer, Manifest(origin.settings, tables))
+    await writer.write_index()
+    summary = Summary(
+        origin.made_ms,
+        origin.hostname,
+        origin.version,
+        len(staging.buckets),
+        staging.objects,
+        staging.object_bytes,
+        totals.blocks,
+        origin.run,
+    )
+    generation = Generation(
+        summary,
+        manifest,
+        await blobs.scratch.run(staging.kept_bytes),
+        totals.block_bytes,
+        totals.lost_blocks,
+        [*origin.problems, *totals.problems],
+        list(source.claimant.members),
+        origin.history,
+    )
+    return generation, copy.copied_blocks
+
+
+async def _previous_tables(repository: Repository) -> Mapping[int, Sequence[Chunk]]:
+    for generation in repository.root.generations:
+        if generation.format1 is None:
+            try:
+                return (await read_manifest(repository.blobs, generation.manifest)).tables
+            except BackupDamaged as error:
+                log.warning("An earlier generation is damaged: %s", error.message)
+    return {}
+
+
+async def _prune(repository: Repository, writer: BlobWriter) -> None:
+    """The generation is durable, so a lack of room for rewritten packs does not fail the run."""
+    try:
+        await prune_repository(repository, writer)
+    except DestinationFull as error:
+        log.warning("Some unused data stays in the backup: %s", error.message)
+
+
+async def _free_added_packs(repository: Repository, writer: BlobWriter) -> None:
+    """Otherwise they would keep the disk full, even after their objects have been deleted."""
+    try:
+        await prune_repository(repository, writer, rewrite=False)
+    except BackupFailed as error:
+        log.warning("The files of the failed run stay in the backup: %s", error.message)

@@ -1,10 +1,10 @@
-"""Decides whether a node's state may replace the backup in a folder.
+"""Decides whether a node's state may displace the generations of a backup.
 
-It may not while the node has a loss that its owner has not accepted. A folder with a newer state
+It may not while the node has a loss that its owner has not accepted. A backup with a newer state
 than the node's shows such a loss, because the node was restored from something older. A generation
-records what this needs in `settings["history"]`, which older releases ignore:
+records what this needs in its `history`:
 
-    sequence   the number of the newest metadata record
+    sequence   the number of the newest metadata record, or 0 for a cluster
     restored   the node's last restore, as [time of the restored backup, random id], or null
     losses     the unaccepted losses, as [kind, time, details], which a restore records again
 """
@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import DamagedRow
-from garage_lite.core.health.backups import STATE_NAME, BackupRecord
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
-from garage_lite.services.backup.format import Generation
+from garage_lite.services.backup.repository.root import Generation
 
 HISTORY: Final = "history"
 RESTORED_STATE: Final = "restored backup"
@@ -35,7 +35,7 @@ UNREADABLE_ADVICE: Final = (
 
 
 class Saved(NamedTuple):
-    """What is compared of a folder's newest generation."""
+    """What is compared of a backup's newest generation."""
 
     made_ms: int
     run: int
@@ -44,10 +44,9 @@ class Saved(NamedTuple):
 
     @classmethod
     def of(cls, generation: Generation) -> Saved:
-        summary, history = generation.summary, generation.settings.get(HISTORY, {})
-        return cls(
-            summary.made_ms, summary.run, history.get("sequence", 0), history.get("restored")
-        )
+        summary, history = generation.summary, generation.history
+        run = 0 if generation.members else summary.run  # It may be another member's number.
+        return cls(summary.made_ms, run, history.get("sequence", 0), history.get("restored"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,21 +67,24 @@ class NodeHistory:
     def _json(self, name: str) -> Any:
         return json.loads(self._get(name) or b"null")
 
-    def is_behind(self, folder: str, saved: Saved) -> bool:
-        """Return whether the folder has changes that this node has lost without acceptance."""
+    def run_of(self, address: str) -> int:
+        return BackupRecord.load(self._get).run_of(address)
+
+    def is_behind(self, address: str, saved: Saved) -> bool:
+        """Return whether the backup has changes that this node has lost without acceptance."""
         if saved.made_ms <= (self._json(ACCEPTED_STATE) or 0):
             return False
-        schedule = BackupRecord.decode(self._get(STATE_NAME)).schedule
+        schedule = BackupRecord.load(self._get).find(address)
         restored = self._json(RESTORED_STATE)
         return (
             saved.sequence > self.sequence()
-            or (schedule is not None and schedule.folder == folder and saved.run > schedule.run)
+            or (schedule is not None and saved.run > schedule.run)
             or (restored not in (None, saved.restored) and saved.made_ms > restored[0])
         )
 
-    def describe(self, sequence: int) -> tuple[dict[str, Any], list[str]]:
+    def describe(self, sequence: int, found: Sequence[Loss]) -> tuple[dict[str, Any], list[str]]:
         """Return the history of a new generation, and the problems that make it incomplete."""
-        losses = [loss for loss in self.losses() if loss.kind is not LossKind.REPAIRED]
+        losses = [loss for loss in found if loss.kind is not LossKind.REPAIRED]
         history = {
             "sequence": sequence,
             "restored": self._json(RESTORED_STATE),
@@ -103,10 +105,10 @@ def restored_state(generation: Generation, token: bytes) -> bytes:
 
 def saved_losses(generation: Generation) -> list[Loss]:
     """Return the losses that a node restored from this generation has. It finds missing blocks
-    by itself, and the folder may have had them."""
+    by itself, and the backup may have had them."""
     kinds = {kind.value: kind for kind in LossKind}
     return [
         Loss(kinds.get(kind, LossKind.UNREADABLE_RECORD), at_ms, tuple(details), is_final=True)
-        for kind, at_ms, details in generation.settings.get(HISTORY, {}).get("losses", ())
+        for kind, at_ms, details in generation.history.get("losses", ())
         if kind != LossKind.MISSING_BLOCKS.value
     ]

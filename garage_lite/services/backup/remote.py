@@ -1,10 +1,10 @@
-"""The RPC by which `backup create` uses a running node as its source.
+"""The RPC by which `backup create` uses a running node, or its cluster, as its source.
 
 It hands out the node's key and secrets, so it is not an Admin API operation: no token and no
 console session reaches it. It is served only on the RPC port, to a client that has the `rpc_secret`
 and, with explicit admission, an admitted key.
 
-A request is [session, method, arguments...]. `open` starts a session, which holds the node's
+A request is [session, method, arguments...]. `open` starts a session, which holds a single node's
 blocks. The client keeps one `renew` call waiting. The session ends when that call's connection
 closes, or after LEASE_SECONDS without one. Every later request fails, as it does after the node has
 restarted, so a block that was deleted meanwhile is never mistaken for a lost one.
@@ -15,24 +15,35 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import asdict
 from typing import Any, Final
+
+import msgpack
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
 from garage_lite.core.health.backups import GoodBackup
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.services.backup.folder import Claimant
-from garage_lite.services.backup.format import BackupFailed, Owner, Summary
 from garage_lite.services.backup.history import Saved
+from garage_lite.services.backup.location import Claimant, Seen
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.service import BackupService
-from garage_lite.services.backup.source import BackupSource, Contents
+from garage_lite.services.backup.source import (
+    BATCH_BLOCKS,
+    PAGE_ROWS,
+    BackupSource,
+    Origin,
+    Page,
+    StoredRow,
+)
 
 OPERATION: Final = "BackupSource"
+PROTOCOL: Final = 2
+"""Releases that write backups of format 1 send `open` without this number, and reject it."""
 RENEW_SECONDS: Final = 10.0
 LEASE_SECONDS: Final = 120.0
 _CLOSE_SECONDS: Final = 3.0
@@ -67,8 +78,9 @@ class SourceServer:
         source = await stack.enter_async_context(self._service.source())
         session = self._session = _Session(self._entropy.token(16), source)
         self._holder = asyncio.create_task(self._hold(session, stack))
-        claimant = source.claimant
-        return [session.id, list(claimant.owner), list(claimant.directories), dict(claimant.mounts)]
+        found = source.claimant
+        claimant = [found.owner, found.directories, dict(found.mounts), found.members]
+        return [session.id, *claimant, dict(found.seen)]
 
     async def _hold(self, session: _Session, stack: contextlib.AsyncExitStack) -> None:
         async with stack:
@@ -78,7 +90,12 @@ class SourceServer:
 
     async def handle(self, request: Any) -> Any:
         match request:
-            case [None, "open"]:
+            case [None, "open", *version]:
+                if version != [PROTOCOL]:
+                    raise BackupFailed(
+                        "This command and the running node are different versions of Garage Lite,"
+                        " whose backups differ. Use the command of the node's version."
+                    )
                 return await self._open()
             case [bytes() as id, *call]:
                 session = self._current(id)
@@ -111,36 +128,43 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             except asyncio.CancelledError:
                 session.close()
                 raise
-        case ["compare", str() as folder, [int(), int(), int(), list() | None] as saved]:
-            return await source.compare(folder, Saved(*saved))
-        case ["positions", list() as blocks] if all(isinstance(each, bytes) for each in blocks):
+        case ["compare", str() as address, [int(), int(), int(), list() | None] as saved]:
+            return await source.compare(address, Saved(*saved))
+        case ["begin", str() as address, str() | None as mount]:
+            return await source.begin(address, mount)
+        case ["rows", bytes() as start, bytes() as end] if start:
+            return _streamed(None, [msgpack.packb(await source.rows(start, end))])
+        case ["current", bytes() as name] if name:
+            return _streamed(None, [msgpack.packb(await source.current(name))])
+        case ["positions", list() as blocks] if _are_blocks(blocks, PAGE_ROWS):
             return await source.positions(blocks)
-        case ["begin", str() as folder, str() as mount]:
-            return asdict(await source.begin(folder, mount))
-        case ["read", str() as name, int() as offset] if offset >= 0:
-            return _streamed(StoredBlock(False, [await source.read(name, offset)]))
-        case ["blocks", None]:
-            return await source.blocks(None)
-        case ["blocks", bytes() as after] if after:
-            return await source.blocks(BlockHash(after))
-        case ["block", bytes() as block] if block:
-            stored = await source.block(BlockHash(block))
-            return None if stored is None else _streamed(stored)
-        case ["is_loss", bytes() as block] if block:
-            return await source.is_loss(BlockHash(block))
-        case ["damaged_objects"]:
-            return await source.damaged_objects()
+        case ["blocks", list() as blocks] if _are_blocks(blocks, BATCH_BLOCKS):
+            found = await source.blocks(blocks)
+            forms = [each and [each.compressed, each.size] for each in found]
+            return _streamed(forms, [part for each in found if each for part in each.buffers])
+        case ["origin"]:
+            return _streamed(None, [msgpack.packb(await source.origin())])
+        case ["committed", str() as address, [str(), int(), bool()] as seen]:
+            return await source.committed(address, Seen(*seen))
         case ["succeeded", [int(), str(), int(), int()] as backup]:
             return await source.succeeded(GoodBackup(*backup))
     raise InvalidArgument("This is not a valid backup request.")
 
 
-def _streamed(stored: StoredBlock) -> RpcReply:
-    async def buffers() -> AsyncIterator[Buffer]:
-        for buffer in stored.buffers:
-            yield buffer
+def _are_blocks(blocks: list[Any], most: int) -> bool:
+    return len(blocks) <= most and all(
+        isinstance(each, bytes) and len(each) == BLOCK_HASH_BYTES for each in blocks
+    )
 
-    return RpcReply([stored.compressed, stored.size], buffers())
+
+def _streamed(header: Any, parts: Sequence[Buffer]) -> RpcReply:
+    """Send what may be larger than a message."""
+
+    async def buffers() -> AsyncIterator[Buffer]:
+        for part in parts:
+            yield part
+
+    return RpcReply([header, sum(map(len, parts))], buffers())
 
 
 class _RemoteSource:
@@ -154,7 +178,7 @@ class _RemoteSource:
         self._lost: GarageLiteError | None = None
 
     async def call(self, *request: Any, seconds: float = _CALL_SECONDS) -> Any:
-        """Return the response, as a StoredBlock if it has a stream. Raises BackupFailed."""
+        """Return the response, or the header and content of a stream. Raises BackupFailed."""
         payload = [OPERATION, [self._session, *request]]
         try:
             reply = await self._client.session.call(JSON_API, payload, timeout=seconds)
@@ -172,14 +196,24 @@ class _RemoteSource:
             raise self._lost or BackupFailed(
                 f"The node stopped or did not respond during the backup ({error.message})."
             ) from error
-        compressed, size = reply.payload
+        header, size = reply.payload
         if len(content) != size:
             raise BackupFailed("The node sent an incomplete response.")
-        return StoredBlock(compressed, [content])
+        return header, content
 
     async def open(self) -> None:
-        self._session, owner, directories, mounts = await self.call("open", seconds=LEASE_SECONDS)
-        self.claimant = Claimant(Owner(*owner), directories, mounts)
+        try:
+            opened = await self.call("open", PROTOCOL, seconds=LEASE_SECONDS)
+        except BackupFailed as error:
+            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+                raise
+            raise BackupFailed(
+                "The running node is an older version than this command. Restart it with this"
+                " version, or stop it, and run the backup again."
+            ) from error
+        self._session, owner, directories, mounts, members, seen = opened
+        roots = {address: Seen(*each) for address, each in seen.items()}
+        self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
 
     async def keep_renewing(self) -> None:
         try:
@@ -189,40 +223,39 @@ class _RemoteSource:
             self._lost = error
             await self._client.close()  # fails the calls in flight
 
-    async def _call_if_known(self, *request: Any) -> Any:
-        """Return None if the node runs a release that lacks the method."""
-        try:
-            return await self.call(*request)
-        except BackupFailed as error:
-            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
-                raise
-            return None
+    async def _unpacked(self, *request: Any) -> Any:
+        return msgpack.unpackb((await self.call(*request))[1])
 
-    async def compare(self, folder: str, saved: Saved) -> bool:
-        return bool(await self._call_if_known("compare", folder, list(saved)))
+    async def compare(self, address: str, saved: Saved) -> bool:
+        return bool(await self.call("compare", address, list(saved)))
 
-    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
-        return list(await self._call_if_known("positions", list(blocks)) or [0] * len(blocks))
+    async def begin(self, address: str, mount: str | None) -> None:
+        await self.call("begin", address, mount)
 
-    async def begin(self, folder: str, mount: str) -> Contents:
-        found = await self.call("begin", folder, mount)
-        return Contents(**{**found, "summary": Summary(**found["summary"])})
+    async def rows(self, start: bytes, end: bytes) -> Page:
+        return Page(*await self._unpacked("rows", start, end))
 
-    async def read(self, name: str, offset: int) -> bytes:
-        return b"".join((await self.call("read", name, offset)).buffers)
+    async def current(self, name: bytes) -> list[StoredRow]:
+        return list(await self._unpacked("current", name))
 
-    async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
-        return list(await self.call("blocks", after))
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        return list(await self.call("positions", list(blocks)))
 
-    async def block(self, block: BlockHash) -> StoredBlock | None:
-        stored: StoredBlock | None = await self.call("block", block)
-        return stored
+    async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
+        forms, content = await self.call("blocks", list(blocks))
+        found: list[StoredBlock | None] = []
+        rest = memoryview(content)
+        for form in forms:
+            compressed, size = form or (False, 0)
+            found.append(StoredBlock(compressed, [rest[:size]]) if form else None)
+            rest = rest[size:]
+        return found
 
-    async def is_loss(self, block: BlockHash) -> bool:
-        return bool(await self.call("is_loss", block))
+    async def origin(self) -> Origin:
+        return Origin(*await self._unpacked("origin"))
 
-    async def damaged_objects(self) -> list[str]:
-        return list(await self.call("damaged_objects"))
+    async def committed(self, address: str, seen: Seen) -> None:
+        await self.call("committed", address, list(seen))
 
     async def succeeded(self, backup: GoodBackup) -> None:
         await self.call("succeeded", list(backup))

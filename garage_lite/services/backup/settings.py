@@ -1,6 +1,6 @@
 """Collects everything that makes up a node besides its metadata store and its blocks.
 
-The result is stored in the index of the backup:
+The result is stored in a generation's manifest:
 
     kind           "appliance", "file" (it has a garage.toml) or "embedded" (it has none)
     config_file    the absolute path of garage.toml, or null
@@ -21,10 +21,11 @@ from typing import Any, Final
 from garage_lite.config import Config
 from garage_lite.config.joined import JOINED_NAME
 from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.health.backups import SECRETS_NAME
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME, NodeKey
-from garage_lite.services.backup.format import BackupFailed
 from garage_lite.services.backup.host import Host, parent_of
+from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
@@ -53,6 +54,7 @@ def collect(host: Host, config: Config, key: NodeKey, console_directory: str) ->
     contents = {
         SECRET_NAME: key.secret,
         JOINED_NAME: _read(host, f"{config.metadata_dir}/{JOINED_NAME}"),
+        SECRETS_NAME: _read(host, f"{config.metadata_dir}/{SECRETS_NAME}"),
         ACCOUNT_NAME: _without_sessions(_read(host, f"{console_directory}/{ACCOUNT_NAME}")),
         SETUP_NAME: _read(host, f"{console_directory}/{SETUP_NAME}"),
     }

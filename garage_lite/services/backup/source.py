@@ -1,7 +1,8 @@
-"""A consistent view of a node to copy from: metadata files that no longer change, and their blocks.
+"""What a backup reads from, and the source for a single node.
 
-For a running node the files are a snapshot (`service.py`). For a stopped node they are the metadata
-store itself. The files are checked in full first, so that damage is never taken for a good backup.
+A single node is read from metadata files that no longer change. For a running node they are a
+snapshot (`running.py`). For a stopped node they are the metadata store itself. The files are
+checked in full first, so that damage is never taken for a good backup.
 """
 
 from __future__ import annotations
@@ -9,18 +10,16 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from garage_lite import __version__
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_index import decode_location, location_row
-from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
-from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
+from garage_lite.core.disk.block.directories import open_directories
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
 from garage_lite.core.disk.losses import read_losses, record_loss
@@ -28,106 +27,137 @@ from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, ex
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
+from garage_lite.core.health.backups import BackupRecord, GoodBackup
 from garage_lite.core.health.losses import Loss, LossKind
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.limits import BACKUP_BLOCK_BYTES, KIB, LOG_FILE_BYTES, MIB
-from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
-from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.rowkeys import (
-    Table,
-    after_prefix,
-    block_of,
-    block_refs_prefix,
-    bucket_of,
-    pending_row,
-)
+from garage_lite.core.limits import KIB, LOG_FILE_BYTES, MIB, ROWS_RESPONSE_BYTES_MAX
+from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
-from garage_lite.core.table.doctor import REFERENCE_CHECK, WANTED_MAX, BlockPresence, check_rows
+from garage_lite.core.store.keyring.records import KeyRecord, stored_records
+from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
-from garage_lite.services.backup.folder import Claimant
-from garage_lite.services.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
-from garage_lite.services.backup.history import HISTORY, UNREADABLE_ADVICE, NodeHistory, Saved
+from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved
 from garage_lite.services.backup.host import Host, InThread, threads
-from garage_lite.services.backup.mounts import known_mounts, remember_mount
+from garage_lite.services.backup.location import Claimant, Seen
+from garage_lite.services.backup.mounts import (
+    known_mounts,
+    known_roots,
+    remember_mount,
+    remember_root,
+)
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.settings import collect
+from garage_lite.services.backup.snapshot import NO_LAYOUT
 
-PAGE_BLOCKS: Final = 512
-PROBLEMS_MAX: Final = 100
+PAGE_ROWS: Final = 1024
+BATCH_BLOCKS: Final = 16
 PARALLEL_BLOCKS_MAX: Final = 4
+"""How many batches of blocks are read at once."""
+PROBLEMS_MAX: Final = 100
+CATALOG: Final = catalog_row(Table.BUCKET, b""), catalog_row(Table.OBJECT, b"")
+"""The start and the end of the catalog's keys."""
+
+StoredRow = tuple[bytes, bytes]
+Note = Callable[[Callable[[BackupRecord], BackupRecord]], Awaitable[None]]
+"""Applies a change to the node's record of its backups."""
 
 
-@dataclass(frozen=True, slots=True)
-class Contents:
-    """What a source holds."""
+class Page(NamedTuple):
+    rows: list[StoredRow]
+    resume: bytes | None
+    """The start of the next page, or None after the last."""
 
-    summary: Summary
+
+class Origin(NamedTuple):
+    """What a generation records about its source, besides the rows."""
+
+    made_ms: int
+    hostname: str
+    version: str
+    run: int
     settings: dict[str, Any]
-    files: dict[str, int]
-    """The size of each file of the metadata store."""
-    damage: list[str]
-    parallel_blocks: int
-    """How many blocks may be requested at once."""
+    history: dict[str, Any]
+    problems: list[str]
 
 
 class BackupSource(Protocol):
-    """A node that is being backed up. Every method may raise GarageLiteError."""
+    """A node or a cluster that is being backed up. Every method may raise GarageLiteError.
+
+    If `claimant.members` is empty, the rows and blocks are those of the moment of `begin`.
+    """
 
     @property
     def claimant(self) -> Claimant: ...
 
-    async def compare(self, folder: str, saved: Saved) -> bool:
-        """Return whether the folder is ahead of the node. The node then has an unaccepted loss."""
+    async def compare(self, address: str, saved: Saved) -> bool:
+        """Return whether the backup is ahead of the node. The node then has an unaccepted loss."""
         ...
 
-    async def begin(self, folder: str, mount: str) -> Contents:
-        """Fix the state to copy. `mount` is the mount point that the backup folder is under."""
+    async def begin(self, address: str, mount: str | None) -> None:
+        """Start a run. `mount` is the mount point that the destination is under, for a folder."""
         ...
 
-    async def read(self, name: str, offset: int) -> bytes:
-        """Return up to PIECE_BYTES of a metadata file."""
+    async def rows(self, start: bytes, end: bytes) -> Page:
+        """Return the first rows of a range, as they are stored. For a cluster, the range must be in
+        the catalog, in a local table, or in one partition of a table."""
         ...
 
-    async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
-        """Return the next referenced blocks in hash order, or none after the last."""
+    async def current(self, name: bytes) -> list[StoredRow]:
+        """Return the newest versions of an `object_prefix`, with the current one's inline data,
+        which an overwrite deletes at once. Only a cluster needs this."""
         ...
 
-    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
-        """Return for each block a number by which blocks sort as they lie in the packs."""
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        """Return for each block a value by which blocks sort as they lie on the node's disks."""
         ...
 
-    async def block(self, block: BlockHash) -> StoredBlock | None:
-        """Return a verified block, or None if the node has no good copy."""
+    async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
+        """Return up to BATCH_BLOCKS verified blocks, with None for each that has no good copy."""
         ...
 
-    async def is_loss(self, block: BlockHash) -> bool:
-        """Return whether a block without a copy is needed. One of an unfinished write is not."""
+    async def origin(self) -> Origin:
+        """Call this after the last rows, so that it has the cluster keys of all of them."""
         ...
 
-    async def damaged_objects(self) -> list[str]:
-        """Return the first names of the objects that need a block for which `is_loss` was true."""
+    async def committed(self, address: str, seen: Seen) -> None:
+        """Record the root that is now durable, so that its rollback is noticed."""
         ...
 
     async def succeeded(self, backup: GoodBackup) -> None:
-        """Record that a complete backup is durable."""
+        """Record that a complete generation is durable."""
         ...
 
 
-def check_single_node(history: LayoutHistory | None, key: NodeKey) -> None:
-    """Raise BackupFailed unless this node alone stores all data."""
-    if history is None or not history.current.ready:
-        raise BackupFailed("This node has no layout yet, so it has no data to back up.")
-    if history.storage_nodes() != (key.node,):
-        raise BackupFailed(
-            "This node is a member of a cluster, so its disks are not a whole copy of the data."
-            " `garage-lite backup` is for a single node. In a cluster, save each bucket with"
-            " `garage-lite export`, and each node's identity with"
-            " `garage-lite recovery-kit create`."
-        )
+def is_single_node(history: LayoutHistory, key: NodeKey) -> bool:
+    """Return whether this node alone stores all data."""
+    return history.storage_nodes() == (key.node,)
+
+
+def claimant_of(
+    host: Host, config: Config, key: NodeKey, store_id: bytes, members: Sequence[NodeId] = ()
+) -> Claimant:
+    """This blocks."""
+    return Claimant(
+        Owner(key.node.hex(), store_id.hex()),
+        [config.metadata_dir, *(each.path for each in config.data_dir)],
+        known_mounts(host, config.metadata_dir),
+        tuple(member.hex() for member in members),
+        known_roots(host, config.metadata_dir),
+    )
+
+
+def position_of(get: Callable[[bytes], bytes | None], block: BlockHash) -> bytes:
+    """Return a block's place in the packs of the node whose rows `get` reads, or nothing."""
+    try:
+        value = get(location_row(block))
+        location = decode_location(value) if value else None
+    except StorageFailed:  # The read of the block reports it.
+        return b""
+    return location.pack + location.offset.to_bytes(8, "big") if location else b""
 
 
 def stored_layout(rows: ExaminedStore) -> LayoutHistory | None:
@@ -135,11 +165,13 @@ def stored_layout(rows: ExaminedStore) -> LayoutHistory | None:
     return LayoutHistory.decode(row) if row else None
 
 
-def table_rows(
-    rows: ExaminedStore, table: Table, start: bytes = b""
-) -> Iterator[tuple[bytes, bytes]]:
+def table_rows(rows: ExaminedStore, table: Table) -> Iterator[StoredRow]:
     prefix = bytes((table,))
-    for keys, values in rows.scan(start or prefix, after_prefix(prefix)):
+    return _rows_between(rows, prefix, after_prefix(prefix))
+
+
+def _rows_between(rows: ExaminedStore, start: bytes, end: bytes) -> Iterator[StoredRow]:
+    for keys, values in rows.scan(start, end):
         yield from zip(keys, values, strict=True)
 
 
@@ -157,62 +189,30 @@ class Metadata:
             for each in findings.reported
             if each.severity is Severity.DAMAGE and each.check != REDUNDANCY_CHECK
         ][:PROBLEMS_MAX]
-        self._lost: set[BlockHash] = set()
+        self._open_scan: dict[tuple[bytes, bytes], Iterator[StoredRow]] = {}
+        """The scan that the last page left off, by its remaining range."""
 
-    def summary(self, made_ms: int, hostname: str) -> Summary:
-        total = Counters()
-        for _, value in table_rows(self.rows, Table.COUNTER):
-            total = total.plus(Counters.decode(value))
-        rows = table_rows(self.rows, Table.BUCKET)
-        buckets = sum(not Bucket.decode(bucket_of(key), value).deleted for key, value in rows)
-        blocks = sum(1 for _ in self._referenced(None))
+    def page(self, start: bytes, end: bytes) -> Page:
+        scan = self._open_scan.pop((start, end), None) or _rows_between(self.rows, start, end)
+        rows, size = [], 0
+        for row in scan:
+            rows.append(row)
+            size += len(row[0]) + len(row[1])
+            if len(rows) == PAGE_ROWS or size >= ROWS_RESPONSE_BYTES_MAX:
+                resume = row[0] + b"\x00"
+                self._open_scan = {(resume, end): scan}
+                return Page(rows, resume)
+        return Page(rows, None)
+
+    def key_records(self) -> list[KeyRecord]:
         try:
-            run = BackupRecord.decode(self.rows.get(state_row(STATE_NAME)) or None).run
+            return stored_records(self.rows)
         except DamagedRow:  # `damage` reports it
-            run = 0
-        return Summary(
-            made_ms, hostname, __version__, buckets, total.objects, total.total_bytes, blocks, run
-        )
-
-    def _referenced(self, after: BlockHash | None) -> Iterator[BlockHash]:
-        start = b"" if after is None else after_prefix(block_refs_prefix(after))
-        for key, value in table_rows(self.rows, Table.BLOCK_REF, start):
-            if block_of(key) != after and not BlockRef.decode(value).deleted:
-                after = block_of(key)
-                yield after
-
-    def blocks(self, after: BlockHash | None) -> list[BlockHash]:
-        return list(islice(self._referenced(after), PAGE_BLOCKS))
-
-    def position(self, block: BlockHash) -> int:
-        try:
-            value = self.rows.get(location_row(block))
-            location = decode_location(value) if value else None
-        except StorageFailed:  # `damage` reports it
-            return 0
-        return int.from_bytes(location.pack[:4], "big") << 32 | location.offset if location else 0
-
-    def is_loss(self, block: BlockHash) -> bool:
-        """A write adds each reference before its block, so an unfinished one may lack blocks."""
-        try:
-            found = references(self.rows.with_prefix(block_refs_prefix(block)))
-            is_needed = any(not each.deleted and self._is_committed(each) for each in found)
-        except StorageFailed:
-            is_needed = True
-        if is_needed and len(self._lost) < WANTED_MAX:
-            self._lost.add(block)
-        return is_needed
-
-    def _is_committed(self, reference: Reference) -> bool:
-        pending = self.rows.get(pending_row(reference.bucket, reference.data))
-        return not pending or Pending.decode(pending).state is PendingState.DONE
-
-    def damaged_objects(self) -> list[str]:
-        return list(self._check("block"))
+            return []
 
     def unsound_objects(self) -> list[str]:
-        """Describe the first objects whose rows are incomplete. A block without a reference is
-        not in the backup, although its object needs it."""
+        """Describe the first objects whose rows are incomplete, for a backup of format 1. It
+        lacks a block without a reference, although its object needs it."""
         found = self._check("object", REFERENCE_CHECK)
         problems = [f"Incomplete object: {name} ({text})" for name, text in found.items()]
         if found and self._check(REFERENCE_CHECK):
@@ -223,11 +223,8 @@ class Metadata:
         return problems and [*problems, UNREADABLE_ADVICE]
 
     def _check(self, *checks: str) -> dict[str, str]:
-        def presence(block: BlockHash) -> BlockPresence:
-            return BlockPresence.MISSING if block in self._lost else BlockPresence.HERE
-
         findings = Findings()
-        check_rows(self.rows, presence, self._host.clock.now_us(), findings)
+        check_rows(self.rows, lambda _: BlockPresence.HERE, self._host.clock.now_us(), findings)
         found = {each.where: each.text for each in findings.reported if each.check in checks}
         return dict(list(found.items())[:PROBLEMS_MAX])
 
@@ -241,23 +238,63 @@ class NodeParts:
     key: NodeKey
     hostname: str
     console_directory: str
-    directories: Sequence[BlockDirectory]
     history: NodeHistory
-    read_block: Callable[[BlockHash], Awaitable[StoredBlock]]
-    """Returns a verified block. Raises StorageFailed if the node has no good copy."""
-
-    def claimant(self, store_id: bytes) -> Claimant:
-        """Describe the node for `claim`. This blocks."""
-        mounts = known_mounts(self.host, self.config.metadata_dir)
-        directories = [self.config.metadata_dir, *(each.path for each in self.config.data_dir)]
-        return Claimant(Owner(self.key.node.hex(), store_id.hex()), directories, mounts)
-
-
-Change = Callable[[BackupRecord], BackupRecord]
+    note: Note | None = None
+    mark_keys_saved: Callable[[frozenset[str]], Awaitable[None]] | None = None
+    """Receives the ids of the cluster keys in a complete backup."""
 
 
 class LocalSource:
-    """A `BackupSource` in this process."""
+    """What the sources in this process have in common. See `BackupSource`."""
+
+    def __init__(self, parts: NodeParts, claimant: Claimant, run: InThread) -> None:
+        """`run` must use a single thread."""
+        self.claimant = claimant
+        self._parts, self._run = parts, run
+        self._made_ms = self._run_number = 0
+        self._settings: dict[str, Any] = {}
+        self._key_ids: frozenset[str] = frozenset()
+
+    async def compare(self, address: str, saved: Saved) -> bool:
+        history = self._parts.history
+        if not history.is_behind(address, saved):
+            return False
+        # Accepting the loss must cover this backup, also if the clock is behind.
+        at_ms = max(saved.made_ms, self._parts.host.clock.now_ms())
+        detail = f"{address} holds a newer backup of this node, or of another copy of it"
+        await history.record(Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True))
+        return True
+
+    async def begin(self, address: str, mount: str | None) -> None:
+        parts = self._parts
+        if mount is not None:
+            await self._run(remember_mount, parts.host, parts.config.metadata_dir, address, mount)
+        made_ms = self._made_ms = parts.host.clock.now_ms()
+        if parts.note is not None:
+            await parts.note(lambda record: record.begun(address, made_ms))
+        self._run_number = parts.history.run_of(address)
+        with _explaining_errors():
+            self._settings = await self._run(
+                collect, parts.host, parts.config, parts.key, parts.console_directory
+            )
+
+    def _origin(self, history: dict[str, Any], problems: list[str]) -> Origin:
+        made_ms, hostname, run = self._made_ms, self._parts.hostname, self._run_number
+        return Origin(made_ms, hostname, __version__, run, self._settings, history, problems)
+
+    async def committed(self, address: str, seen: Seen) -> None:
+        host, directory = self._parts.host, self._parts.config.metadata_dir
+        await self._run(remember_root, host, directory, address, seen)
+
+    async def succeeded(self, backup: GoodBackup) -> None:
+        if self._parts.note is not None:
+            await self._parts.note(lambda record: record.succeeded(backup))
+        if self._parts.mark_keys_saved is not None:
+            await self._parts.mark_keys_saved(self._key_ids)
+
+
+class SnapshotSource(LocalSource):
+    """A single node at one moment."""
 
     def __init__(
         self,
@@ -265,93 +302,50 @@ class LocalSource:
         claimant: Claimant,
         run: InThread,
         open_metadata: Callable[[], Awaitable[Metadata]],
-        record: Callable[[Change], Awaitable[None]] | None,
-        mark_keys_saved: Callable[[frozenset[str]], Awaitable[None]] | None = None,
+        read_blocks: Callable[[Sequence[BlockHash]], Awaitable[list[StoredBlock | None]]],
     ) -> None:
-        """`run` must use a single thread. `record` changes the node's record of its backups.
-        `mark_keys_saved` receives the ids of the cluster keys in a complete backup."""
-        self.claimant = claimant
-        self._parts = parts
-        self._run = run
-        self._open_metadata = open_metadata
-        self._record = record
-        self._mark_keys_saved = mark_keys_saved
-        self._key_ids: frozenset[str] = frozenset()
-        self._opened: Metadata | None = None
-        self._files: dict[str, int] = {}
+        super().__init__(parts, claimant, run)
+        self._open_metadata, self._read_blocks = open_metadata, read_blocks
+        self._begun: tuple[Metadata, Origin] | None = None
 
     @property
-    def _metadata(self) -> Metadata:
-        if self._opened is None:
+    def _state(self) -> tuple[Metadata, Origin]:
+        if self._begun is None:
             raise BackupFailed("The backup has not begun.")
-        return self._opened
+        return self._begun
 
-    async def compare(self, folder: str, saved: Saved) -> bool:
-        history = self._parts.history
-        if not history.is_behind(folder, saved):
-            return False
-        # Accepting the loss must cover this backup, also if the clock is behind.
-        at_ms = max(saved.made_ms, self._parts.host.clock.now_ms())
-        detail = f"{folder} holds a newer backup of this node, or of another copy of it"
-        await history.record(Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True))
-        return True
-
-    async def begin(self, folder: str, mount: str) -> Contents:
+    async def begin(self, address: str, mount: str | None) -> None:
+        await super().begin(address, mount)
         parts = self._parts
-        await self._run(remember_mount, parts.host, parts.config.metadata_dir, folder, mount)
-        made_ms = parts.host.clock.now_ms()
-        if self._record is not None:
-            await self._record(lambda record: record.begun(folder, made_ms))
         with _explaining_errors():
-            settings = await self._run(
-                collect, parts.host, parts.config, parts.key, parts.console_directory
-            )
-            metadata = self._opened = await self._open_metadata()
-            if not metadata.damage:  # the layout may have changed since the source was opened
-                check_single_node(await self._run(stored_layout, metadata.rows), parts.key)
+            metadata = await self._open_metadata()
+            layout = None if metadata.damage else await self._run(stored_layout, metadata.rows)
+            if layout is not None and not is_single_node(layout, parts.key):
+                raise BackupFailed("The node joined a cluster as the backup began. Run it again.")
             # After the snapshot, so that no object in it has a newer key.
+            records = await self._run(metadata.key_records)
             self._key_ids, lacking = await self._run(
-                collect_keys, parts.host, parts.config, metadata.rows, settings
+                collect_keys, parts.host, parts.config, records, self._settings
             )
-            self._files = await self._run(metadata.rows.file_sizes)
-            summary = await self._run(metadata.summary, made_ms, parts.hostname)
-            unsound = [] if metadata.damage else await self._run(metadata.unsound_objects)
-        settings[HISTORY], losses = parts.history.describe(metadata.rows.sequence)
-        parallel = min(PARALLEL_BLOCKS_MAX, BACKUP_BLOCK_BYTES // parts.config.block_size)
-        damage = [*metadata.damage, *lacking, *losses, *unsound]
-        return Contents(summary, settings, self._files, damage, max(1, parallel))
+        history, losses = parts.history.describe(metadata.rows.sequence, parts.history.losses())
+        self._begun = metadata, self._origin(history, [*metadata.damage, *lacking, *losses])
 
-    async def read(self, name: str, offset: int) -> bytes:
-        if name not in self._files:
-            raise BackupFailed("The snapshot has no such file.")
+    async def rows(self, start: bytes, end: bytes) -> Page:
         with _explaining_errors():
-            return await self._run(self._metadata.rows.read_file, name, offset, PIECE_BYTES)
+            return await self._run(self._state[0].page, start, end)
 
-    async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
-        return await self._run(self._metadata.blocks, after)
+    async def current(self, name: bytes) -> list[StoredRow]:
+        return []
 
-    async def positions(self, blocks: Sequence[BlockHash]) -> list[int]:
-        return await self._run(lambda: [self._metadata.position(block) for block in blocks])
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        get = self._state[0].rows.get
+        return await self._run(lambda: [position_of(get, block) for block in blocks])
 
-    async def block(self, block: BlockHash) -> StoredBlock | None:
-        try:
-            return await self._parts.read_block(block)
-        except StorageFailed:
-            for directory in self._parts.directories:
-                await self._run(directory.check_mounted)
-            return None
+    async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
+        return await self._read_blocks(blocks)
 
-    async def is_loss(self, block: BlockHash) -> bool:
-        return await self._run(self._metadata.is_loss, block)
-
-    async def damaged_objects(self) -> list[str]:
-        return await self._run(self._metadata.damaged_objects)
-
-    async def succeeded(self, backup: GoodBackup) -> None:
-        if self._record is not None:
-            await self._record(lambda record: record.succeeded(backup))
-        if self._mark_keys_saved is not None:
-            await self._mark_keys_saved(self._key_ids)
+    async def origin(self) -> Origin:
+        return self._state[1]
 
 
 @contextlib.contextmanager
@@ -410,6 +404,16 @@ def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThr
     return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses, record)
 
 
+def _check_stopped_layout(history: LayoutHistory | None, key: NodeKey) -> None:
+    if history is None or not history.current.ready:
+        raise BackupFailed(NO_LAYOUT)
+    if not is_single_node(history, key):
+        raise BackupFailed(
+            "This node is a member of a cluster and is not running. Its disks alone are not a whole"
+            " copy of the data. Start it, or run the backup on a node that is running."
+        )
+
+
 @contextlib.asynccontextmanager
 async def stopped_node(
     host: Host, config: Config, hostname: str, console_directory: str
@@ -432,7 +436,7 @@ async def stopped_node(
         state = _UnsavedState(metadata.rows)
         if state.get("owner") != key.node:
             raise BackupFailed("The node has not run with this metadata yet. Start it first.")
-        check_single_node(stored_layout(metadata.rows), key)
+        _check_stopped_layout(stored_layout(metadata.rows), key)
 
         async def open_metadata() -> Metadata:
             return metadata
@@ -445,12 +449,18 @@ async def stopped_node(
         if unusable := await run(blocks.unusable_directories):
             raise BackupFailed(unusable[0])
 
-        async def read_block(block: BlockHash) -> StoredBlock:
-            return (await run(blocks.get, block)).stored
+        def read(block: BlockHash) -> StoredBlock | None:
+            try:
+                return blocks.get(block).stored
+            except StorageFailed:
+                for each in directories:
+                    each.check_mounted()
+                return None
+
+        async def read_blocks(wanted: Sequence[BlockHash]) -> list[StoredBlock | None]:
+            return await run(lambda: list(map(read, wanted)))
 
         history = await run(_stopped_history, host, config, metadata.rows, run)
-        parts = NodeParts(
-            host, config, key, hostname, console_directory, directories, history, read_block
-        )
-        claimant = await run(parts.claimant, metadata.rows.manifest.store_id)
-        yield LocalSource(parts, claimant, run, open_metadata, None)
+        parts = NodeParts(host, config, key, hostname, console_directory, history)
+        claimant = await run(claimant_of, host, config, key, metadata.rows.manifest.store_id)
+        yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

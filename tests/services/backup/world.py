@@ -13,6 +13,8 @@ from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import describe
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.backup.verify import verify
@@ -22,6 +24,7 @@ from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
 
 FOLDER = "/usb/backup"
+LOCATION = Location(FOLDER)
 CONFIG_FILE = "/node/garage.toml"
 LOG_FILE_BYTES = 32 * 1024
 BLOCK_BYTES = 4096
@@ -45,6 +48,10 @@ def content(seed, blocks=2):
 
 def ignore(progress):
     pass
+
+
+def located(place):
+    return place if isinstance(place, Location) else Location(place)
 
 
 class SimHost(Host):
@@ -105,13 +112,16 @@ class SimHost(Host):
             other.write(path, data)
         return other
 
-    async def verify(self):
-        return await verify(self, FOLDER, ignore)
+    async def root(self, path=FOLDER):
+        return (await describe(self, located(path))).root
 
-    async def restore(self, into=None, **options):
+    async def verify(self, path=FOLDER, **options):
+        return await verify(self, located(path), ignore, **options)
+
+    async def restore(self, into=None, path=FOLDER, **options):
         destination = Destination(CONFIG_FILE, into)
         return await restore(
-            self, FOLDER, destination, ignore, log_file_bytes=LOG_FILE_BYTES, **options
+            self, located(path), destination, ignore, log_file_bytes=LOG_FILE_BYTES, **options
         )
 
     def config(self):
@@ -161,4 +171,4 @@ class Running:
 
     async def back_up(self, report=ignore, path=FOLDER, **options):
         async with self.service.source() as source:
-            return await create(self.host, source, path, report, **options)
+            return await create(self.host, source, located(path), report, **options)

@@ -33,6 +33,7 @@ from garage_lite.core.health.losses import (
     METADATA_KINDS,
     Loss,
     LossKind,
+    unaccepted,
     with_loss,
     without,
 )
@@ -44,6 +45,8 @@ log = logging.getLogger(__name__)
 
 LOSS_FACT: Final = "lostRows"
 """The mesh fact with which a node tells its peers that rows are lost."""
+UNACCEPTED_FACT: Final = "unacceptedLoss"
+"""The mesh fact for a loss of any kind. A cluster's backups are incomplete while it is true."""
 _ROW: Final = "losses"
 """[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
 kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects]. The
@@ -116,6 +119,10 @@ class LossTracker:
         if self._layout.history.current.copies == 1:
             return self.record.has_metadata_loss or bool(self._store.sstable_damage)
         return bool(self._final())
+
+    @property
+    def has_unaccepted_loss(self) -> bool:
+        return unaccepted(reportable(self.record.open)) is not None
 
     @property
     def is_undecided(self) -> bool:
