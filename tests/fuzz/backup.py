@@ -17,8 +17,7 @@ from garage_lite.services.backup.repository import blobs, pack, retention, root,
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.pack import Kind, PackBuilder
 from tests.fuzz.target import Target
-from tests.services.backup.repository.memory import Memory, ignore
-from tests.sim.harness.loop import run
+from tests.services.backup.repository.memory import Memory
 
 HASH = bytes(range(32))
 
@@ -57,23 +56,32 @@ def _root_seeds():
 # --- a byte that is 2 for an index file, and a pack
 
 
-async def _read_pack(data):
-    name = Keys().name_of(pack.contents_at_end(data[1:]))
-    memory = Memory(stored={pack.path_of(Kind.INDEX if data[:1] == b"\2" else 0, name): data[1:]})
-    async with memory.session() as writer:
-        await writer.blobs.scratch.query(
-            "INSERT INTO needed (blob) SELECT DISTINCT blob FROM blobs"
-        )
-        async with writer.blobs.read_needed() as batches:
-            found = [blob async for batch in batches for blob in batch]
+async def _call(function, *arguments):
+    return function(*arguments)
+
+
+async def _read_pack(kind, file):
+    name = Keys().name_of(pack.contents_at_end(file))
+    stored = blobs.Blobs(Memory(stored={pack.path_of(kind, name): file}), Keys(), None, _call)
+    if kind == Kind.INDEX:
+        assert all(map(pack.is_table_of_contents, await stored._read_index((name, len(file)))))
+        return not stored.is_index_damaged
+    for contents in await stored._read_contents((name, len(file))):
+        ranges = blobs.ranges_of(name, kind, pack.entries(contents))
+        found = [blob for each in ranges for blob in await stored.read_range(each)]
+        assert [blob.name for blob in found] == [entry.blob for entry in pack.entries(contents)]
         assert all(blake3(blob.content).digest() == blob.name for blob in found if blob.stored)
-        damaged = await writer.blobs.check(ignore, everything=True)
-        assert damaged or all(blob.stored for blob in found)
-        return not damaged and not writer.blobs.is_index_damaged
+        return await stored._is_tail_intact(blobs._Tail(name, kind, contents, len(file)))
+    return False
 
 
 def check_pack(data):
-    return run(_read_pack(data))
+    """Nothing waits, so this needs no event loop, which would cost more than the parsers."""
+    try:
+        _read_pack(data[0] if data else Kind.DATA, data[1:]).send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a read has waited")
 
 
 def _pack_seed(kind, *contents):

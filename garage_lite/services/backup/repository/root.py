@@ -215,6 +215,6 @@ def _is_valid(generation: Generation) -> bool:
         and _are(str, generation.members)
         and _are(str, generation.manifest)
         and all(map(_HASH.fullmatch, generation.manifest))
-        and isinstance(generation.history, dict)
-        and isinstance(generation.format1, dict | None)
+        and _are(dict, [generation.history])
+        and (generation.format1 is None or _are(dict, [generation.format1]))
     )

@@ -75,11 +75,11 @@ def _is_hash(value: object) -> bool:
     return isinstance(value, bytes) and len(value) == _HASH_BYTES
 
 
-def _are_chunks(chunks: list[Chunk]) -> bool:
+def _are_chunks(chunks: Sequence[tuple[Any, Any, Any]]) -> bool:
     return all(
-        isinstance(first, bytes) and _is_hash(base) and (changes is None or _is_hash(changes))
+        type(first) is bytes and _is_hash(base) and (changes is None or _is_hash(changes))
         for first, base, changes in chunks
-    ) and all(one.first < other.first for one, other in pairwise(chunks))
+    ) and all(one[0] < other[0] for one, other in pairwise(chunks))
 
 
 def decode_manifest(data: bytes) -> Manifest | None:
