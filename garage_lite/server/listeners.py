@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import logging
 import signal
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -29,10 +30,9 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.monitor import HealthMonitor
-from garage_lite.services.backup import remote
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.operations import BACKUPS
-from garage_lite.services.backup.service import BackupService
+from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
 from garage_lite.services.certificates.operations import HTTPS
 from garage_lite.services.export.operations import export_operations
 from garage_lite.services.notifications.sender import deliver_events
@@ -58,6 +58,7 @@ from garage_lite.web.s3.service import S3Service
 from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteContext, SiteService
 
 if TYPE_CHECKING:
+    from garage_lite.services.backup.remote import SourceServer
     from garage_lite.services.certificates.service import HttpsService
 
 log = logging.getLogger(__name__)
@@ -84,6 +85,7 @@ async def open_listeners(
     config, console = node.config, console_listeners.console
     admin = admin_context(node, mesh)
     backups = BackupService(Host(), node, admin.facts.hostname, console.account.directory)
+    backups.offsite_limits = [(node.workers.peer_rate, mesh.uplink_bucket)]
     console_listeners.http_port = config.https.http_bind_addr.port
     opened: asyncio.Future[_Instruments] = asyncio.Future()
     https = Lazy(partial(_start_https, node, admin, console_listeners, opened))
@@ -94,11 +96,10 @@ async def open_listeners(
     admin.services.add(MIRRORS, mirrors)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
-        source = remote.SourceServer(backups, node.platform.entropy)
-        stop.push_async_callback(source.stop)
+        source = await stop.enter_async_context(_backup_source(backups, node))
         await stop.enter_async_context(in_background(deliver_events(admin)))
         operations = operations_handler(
-            bound_operations(admin) | export_operations(admin) | {remote.OPERATION: source.handle}
+            bound_operations(admin) | export_operations(admin) | {SOURCE_OPERATION: source}
         )
         node.cluster.endpoints.serve(JSON_API, operations)
         node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
@@ -228,6 +229,26 @@ async def _wait_for_quorum(admin: AdminContext, mesh: Mesh) -> None:
                 if health(admin).status != "unavailable" or mesh.book.has_tried_all():
                     return
                 await asyncio.sleep(0.05)
+
+
+@contextlib.asynccontextmanager
+async def _backup_source(
+    backups: BackupService, node: Node
+) -> AsyncIterator[Callable[[Any], Awaitable[Any]]]:
+    """Yield the handler of the requests of `backup create`, which is loaded by the first one."""
+
+    async def load() -> SourceServer:
+        await asyncio.to_thread(importlib.import_module, "garage_lite.services.backup.remote")
+        from garage_lite.services.backup.remote import SourceServer
+
+        return SourceServer(backups, node.platform.entropy)
+
+    async def handle(request: Any) -> Any:
+        return await (await server.get()).handle(request)
+
+    server = Lazy(load)
+    async with server.running(lambda loaded: loaded.stop()):
+        yield handle
 
 
 @contextlib.asynccontextmanager

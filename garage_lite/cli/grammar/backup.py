@@ -4,28 +4,48 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
-_BACKUP_FOLDER: Final = Positional("DIR", "Backup folder", kind="file")
-_FORCE_FOLDER: Final = flag("--force", "Use an empty folder even if it was on another disk before")
+_DESTINATION: Final = Positional(
+    "DEST", "A backup folder, https://SERVER/BUCKET/PREFIX or friend:NAME", kind="file"
+)
+_FORCE: Final = flag(
+    "--force", "Use a folder that was on another disk before, or a backup that went back in time"
+)
+_SETTINGS: Final = (
+    flag("--encrypt", "Encrypt a new backup; one that is not in a folder always is"),
+    value_option("--keep-last", "N", "Keep the N newest generations [3]"),
+    value_option("--keep-daily", "N", "Keep one generation for each of N days [7]"),
+    value_option("--keep-weekly", "N", "Keep one generation for each of N weeks [4]"),
+    value_option("--keep-monthly", "N", "Keep one generation for each of N months [12]"),
+    value_option("--bandwidth", "LIMIT", 'Bytes a second, for example 2M or "500K 08:00-23:00"'),
+)
 
 COMMANDS: Final = (
     command(
         "backup create",
-        "Back up a single node into a folder, or update the backup there",
-        _BACKUP_FOLDER,
-        flag("--verify", "Also verify the blocks already in the folder, and replace damaged ones"),
-        _FORCE_FOLDER,
+        "Back up a node or a cluster, as a new generation in a destination",
+        _DESTINATION,
+        *_SETTINGS,
+        flag("--verify", "Also verify the data that is already there, and replace what is damaged"),
+        _FORCE,
         run="local.backup:create_backup",
+    ),
+    command(
+        "backup list",
+        "List the generations of a backup",
+        _DESTINATION,
+        run="local.backup:list_generations",
     ),
     command(
         "backup verify",
         "Check every file of a backup",
-        _BACKUP_FOLDER,
+        _DESTINATION,
         run="local.backup:verify_backup",
     ),
     command(
         "backup restore",
         "Restore a backup to an empty, stopped node",
-        _BACKUP_FOLDER,
+        _DESTINATION,
+        value_option("--to", "TIME", "Restore the newest generation at or before this time"),
         value_option(
             "--into", "DIR", "Restore to this directory instead of the original paths", kind="file"
         ),
@@ -37,13 +57,28 @@ COMMANDS: Final = (
     ),
     command(
         "backup schedule",
-        "Schedule regular backups",
-        Positional("DIR", "A folder that the node may write to", required=False, kind="file"),
+        "Schedule regular backups, or change a schedule",
+        Positional("DEST", "A destination that the node may write to", required=False, kind="file"),
         value_option("--every", "DURATION", "The interval, for example 6h [1d]"),
-        flag("--off", "Turn scheduled backups off"),
-        _FORCE_FOLDER,
-        run="local.backup:schedule",
+        flag("--add", "Add a further destination, instead of replacing the scheduled folder"),
+        *_SETTINGS,
+        flag("--off", "Turn the backups to DEST off, or all scheduled backups"),
+        _FORCE,
+        run="local.backup_schedule:schedule",
     ),
-    command("backup run", "Run the scheduled backup now", run="local.backup:run_now"),
-    command("backup status", "Show the schedule and the last backup", run="local.backup:status"),
+    command(
+        "backup confirm",
+        "Type a generated passphrase back, to confirm that you have it",
+        _DESTINATION,
+        run="local.backup_schedule:confirm",
+    ),
+    command(
+        "backup run",
+        "Run the scheduled backups now",
+        Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
+        run="local.backup_schedule:run_now",
+    ),
+    command(
+        "backup status", "Show the schedule and the last backup", run="local.backup_schedule:status"
+    ),
 )

@@ -6,7 +6,8 @@ appliance      `appliance`, `setup-code` and `reset-admin`
 privileged     `caretaker`, the privileged service
 join           `node join`
 recovery       `recovery-kit create` and `recovery-kit restore`
-backup         `backup create`, `verify` and `restore`, and the schedule
+backup         `backup create`, `list`, `verify` and `restore`
+backup_*       the commands of the schedule, and the input and output of all `backup` commands
 cluster_key    the `cluster-key` commands
 export         `export`
 doctor         offline check and repair of a stopped node

@@ -1,5 +1,5 @@
-"""The `backup` commands. `create`, `verify` and `restore` use the folder with the rights of the
-user who runs them; the schedule belongs to the node."""
+"""The `backup` commands that open a destination themselves, with the rights of the user who runs
+them."""
 
 from __future__ import annotations
 
@@ -8,92 +8,49 @@ import contextlib
 import os
 import shlex
 import sys
-from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import Any, Final
+from collections.abc import AsyncIterator, Iterable
+from dataclasses import replace
 
+from garage_lite.cli.local.backup_location import (
+    absolute_path,
+    address_of,
+    given_retention,
+    location_of,
+    time_ms,
+)
+from garage_lite.cli.local.backup_output import print_generations, showing_progress
+from garage_lite.cli.local.backup_schedule import list_on_node, verify_on_node
 from garage_lite.cli.shell.connect import open_client
-from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.follow import follow
-from garage_lite.cli.shell.inputs import parsed
-from garage_lite.cli.shell.progress import ProgressLine
-from garage_lite.cli.shell.tables import Row, format_time, print_table
-from garage_lite.cli.shell.terminal import is_terminal, print_warning
+from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.run import with_node
+from garage_lite.cli.shell.tables import format_time
+from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.config import embedded_directory, find_config_file
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination
-from garage_lite.services.backup.format import Generation, Index
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
+from garage_lite.services.backup.listing import generations_json
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import NoBackup, describe
 from garage_lite.services.backup.remote import running_node
+from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore import restore
+from garage_lite.services.backup.scheduled import changed_retention
 from garage_lite.services.backup.source import BackupSource, stopped_node
 from garage_lite.services.backup.verify import verify
-from garage_lite.units import format_size, parse_duration_ms
+from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
-LOG_SECONDS: Final = 10
-"""Interval of the progress lines when stderr is not a terminal."""
-_PHASES: Final = {
-    "snapshot": "Taking and checking a snapshot",
-    "metadata": "Copying metadata",
-    "blocks": "Copying blocks",
-    "cleanup": "Removing what is no longer needed",
-    "verify": "Checking the backup",
-    "restore": "Restoring",
-}
-_INTERVALS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d"}
-
-
-def _progress_text(progress: Progress) -> str:
-    text = _PHASES.get(progress.phase, progress.phase)
-    if not progress.total:
-        return text
-    percent = 100 * progress.done // progress.total
-    return f"{text}: {percent}% ({progress.done} of {progress.total}, {format_size(progress.size)})"
-
-
-@contextlib.contextmanager
-def _showing_progress(host: Host) -> Iterator[Report]:
-    """Update one line on a terminal. Elsewhere, print a line for each phase, for each tenth of it,
-    and every so often."""
-    line, on_terminal = ProgressLine(), is_terminal(sys.stderr)
-    shown, due_us = ("", 0), 0
-
-    def report(progress: Progress) -> None:
-        nonlocal shown, due_us
-        now_us = host.clock.monotonic_us()
-        step = progress.phase, 10 * progress.done // max(1, progress.total)
-        if step == shown and now_us < due_us:
-            return
-        shown, due_us = step, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
-        if on_terminal:
-            line.show(_progress_text(progress))
-        else:
-            print(_progress_text(progress), file=sys.stderr, flush=True)
-
-    try:
-        yield report
-    finally:
-        line.clear()
-
-
-def _absolute(path: str) -> str:
-    if not path:
-        raise CommandFailed("A path must not be empty.")
-    try:
-        path.encode()
-    except UnicodeEncodeError:
-        raise CommandFailed(f"The path {path!r} is not valid UTF-8.") from None
-    return os.path.abspath(os.path.expanduser(path))
-
 
 def _optional_path(path: str | None) -> str | None:
-    return None if path is None else _absolute(path)
+    return None if path is None else absolute_path(path)
 
 
 def _contents(generation: Generation) -> str:
@@ -104,12 +61,14 @@ def _contents(generation: Generation) -> str:
     )
 
 
-def _last_complete(index: Index, path: str) -> str:
-    return "".join(
+def _last_complete(root: Root, address: str) -> str:
+    kept = next((each for each in root.generations if each.is_complete), None)
+    if kept is None:
+        return ""
+    return (
         f" The last complete backup is kept too: {_contents(kept)}."
-        f" `garage-lite backup restore {shlex.quote(path)} --last-complete --into DIR` restores it"
-        " to a new directory."
-        for kept in index.generations[1:]
+        f" `garage-lite backup restore {shlex.quote(address)} --last-complete --into DIR` restores"
+        " it to a new directory."
     )
 
 
@@ -119,34 +78,52 @@ def _print_lines(lines: Iterable[str]) -> None:
 
 
 def create_backup(context: Context) -> None:
-    host, path = Host(), _absolute(context.values["dir"])
-    with _showing_progress(host) as report:
-        created, directories = asyncio.run(_create(context, host, path, report))
-    generation = created.generation
+    host = Host()
+    with showing_progress(host) as report:
+        location, created, directories = asyncio.run(_create(context, host, report))
+    generation, path = created.generation, location.address
     copied = f"Copied {created.copied_blocks} of {generation.summary.blocks} blocks"
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
     if not generation.is_complete:
         _print_lines(generation.problems)
-        kept = _last_complete(created.index, path)
+        kept = _last_complete(created.root, path)
         raise CommandFailed(
             f"The backup in {path} is incomplete, because the node has lost the data listed above."
             f" Everything else is in it.{kept}"
         )
     print(printable(f"The backup in {path} is complete: {_contents(generation)}."))
-    print("It holds the node's keys and secrets unencrypted: keep it private.")
+    if not location.must_be_encrypted:
+        print("It holds the node's keys and secrets unencrypted: keep it private.")
     devices = {os.stat(nearest_existing(host.files, each)).st_dev for each in directories}
-    if os.stat(path).st_dev in devices:
+    if location.is_folder and os.stat(path).st_dev in devices:
         print_warning("The backup is on the same disk as the node. It is lost if that disk fails.")
 
 
 async def _create(
-    context: Context, host: Host, path: str, report: Report
-) -> tuple[Created, list[str]]:
-    """Return the result and the node's directories, if they are known to be on this machine."""
-    force, check_all = context.values["force"], context.values["verify"]
+    context: Context, host: Host, report: Report
+) -> tuple[Location, Created, list[str]]:
+    """Also return the node's directories, if they are known to be on this machine."""
+    values, changes = context.values, given_retention(context)
+    bandwidth = normal_bandwidth(values["bandwidth"]) if values["bandwidth"] else ""
+    retention = changed_retention(None, changes)
+    location = await location_of(
+        context, host, values["dest"], encrypt=values["encrypt"], may_be_new=True
+    )
+    location = replace(location, bandwidth=bandwidth)
+    if changes:
+        with contextlib.suppress(NoBackup):
+            retention = changed_retention((await describe(host, location)).root, changes)
     async with _source(context, host) as source:
-        created = await create(host, source, path, report, force=force, check_all=check_all)
-    return created, [] if context.flags.rpc_host else list(source.claimant.directories)
+        created = await create(
+            host,
+            source,
+            location,
+            report,
+            force=values["force"],
+            check_all=values["verify"],
+            retention=retention if changes else None,
+        )
+    return location, created, [] if context.flags.rpc_host else list(source.claimant.directories)
 
 
 @contextlib.asynccontextmanager
@@ -173,15 +150,31 @@ async def _source(context: Context, host: Host) -> AsyncIterator[BackupSource]:
         yield await stack.enter_async_context(source)
 
 
+def _is_at_friend(context: Context) -> bool:
+    return address_of(context.values["dest"]).startswith(FRIEND_PREFIX)
+
+
+def list_generations(context: Context) -> None:
+    if _is_at_friend(context):
+        return asyncio.run(with_node(list_on_node, context))
+    host = Host()
+    location = asyncio.run(location_of(context, host, context.values["dest"]))
+    print_generations(generations_json(asyncio.run(describe(host, location))))
+
+
 def verify_backup(context: Context) -> None:
-    host, path = Host(), _absolute(context.values["dir"])
-    with _showing_progress(host) as report:
-        verified = asyncio.run(verify(host, path, report))
-    generation, damage = verified.index.generations[0], verified.damage
-    name = f"{verified.index.owner.node[:16]} ({generation.summary.hostname})"
+    if _is_at_friend(context):
+        return asyncio.run(with_node(verify_on_node, context))
+    host = Host()
+    location = asyncio.run(location_of(context, host, context.values["dest"]))
+    with showing_progress(host) as report:
+        verified = asyncio.run(verify(host, location, report))
+    generation, damage, path = verified.root.generations[0], verified.damage, location.address
+    name = f"{verified.root.owner.node[:16]} ({generation.summary.hostname})"
     _print_lines([f"Backup of node {name}: {_contents(generation)}.", *verified.problems])
     _print_lines(damage.named)
-    _print_lines(f"In the last complete backup, {text}" for text in verified.older_damage.named)
+    _print_lines(f"In an older generation, {text}" for text in verified.older_damage.named)
+    _print_lines(verified.advice)
     if damage.count:
         option = "" if verified.is_noted else "--verify "
         raise CommandFailed(
@@ -191,15 +184,17 @@ def verify_backup(context: Context) -> None:
     if verified.problems:
         raise CommandFailed(
             "The backup is incomplete: the node had lost the data listed above."
-            + _last_complete(verified.index, path)
+            + _last_complete(verified.root, path)
         )
+    if verified.older_damage.count:
+        raise CommandFailed("The newest generation is intact, but older ones are damaged.")
     print("Every file of the backup is intact.")
 
 
 def restore_backup(context: Context) -> int:
     """Restore a node. The exit code is 1 if it lacks data, even though it can be started."""
     host, values = Host(), context.values
-    path = _absolute(values["dir"])
+    at_ms = time_ms(values["to"])
     if context.flags.rpc_host is not None:
         raise CommandFailed("A restore works on this machine's files. Leave out --rpc-host.")
     destination = Destination(
@@ -211,9 +206,18 @@ def restore_backup(context: Context) -> int:
         may_leave_config=True,
     )
     partial, older = values["partial"], values["last_complete"]
-    with _showing_progress(host) as report:
+    location = asyncio.run(location_of(context, host, values["dest"]))
+    with showing_progress(host) as report:
         done = asyncio.run(
-            restore(host, path, destination, report, partial=partial, last_complete=older)
+            restore(
+                host,
+                location,
+                destination,
+                report,
+                partial=partial,
+                last_complete=older,
+                at_ms=at_ms,
+            )
         )
     generation, plan = done.generation, done.plan
     _print_lines(
@@ -232,76 +236,3 @@ def restore_backup(context: Context) -> int:
         )
         return 1
     return 0
-
-
-async def schedule(context: Context, api: Api) -> None:
-    values = context.values
-    if values["off"] == (values["dir"] is not None) or (values["off"] and values["every"]):
-        raise CommandFailed("Specify the backup folder, or pass only --off.")
-    if values["off"]:
-        await api.call("SetBackupSchedule", {"remove": True}, named=False)
-        print("Scheduled backups are off. The folder keeps its last backup.")
-        return
-    every = values["every"] or "1d"
-    interval_s = (
-        parsed(parse_duration_ms, _INTERVALS.get(every.lower(), every), "--every: ") // 1000
-    )
-    folder = _absolute(values["dir"])
-    request = {"folder": folder, "intervalSeconds": interval_s, "force": values["force"]}
-    await api.call("SetBackupSchedule", request, named=False)
-    print(printable(f"The node backs itself up into {folder} every {_interval(interval_s)}."))
-    print("`garage-lite backup status` shows the progress.")
-
-
-def _interval(seconds: int) -> str:
-    for unit, name in ((86_400, "d"), (3600, "h"), (60, "min")):
-        if seconds % unit == 0:
-            return f"{seconds // unit} {name}"
-    return f"{seconds} s"
-
-
-async def run_now(context: Context, api: Api) -> int:
-    """Start a scheduled backup, wait for it, and print the status."""
-    found = await api.call("StartBackup", named=False)
-    with _showing_progress(Host()) as report:
-        found = await follow(
-            found,
-            lambda now: now["isRunning"],
-            lambda _: api.call("GetBackupStatus"),
-            lambda now: now["progress"] and report(_progress_of(now["progress"])),
-            pause=0.25,
-        )
-    return _print_status(found)
-
-
-def _progress_of(shown: dict[str, Any]) -> Progress:
-    return Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
-
-
-async def status(context: Context, api: Api) -> int:
-    return _print_status(await api.call("GetBackupStatus"))
-
-
-def _print_status(found: dict[str, Any]) -> int:
-    """Print the status. Return 1 if the last scheduled backup failed or the next is overdue."""
-    planned, good, error = found["schedule"], found["lastGood"], found["lastError"]
-    rows: list[Row] = [("Schedule:", "none"), ("Last good backup:", "none")]
-    if planned is not None:
-        rows[0] = (
-            "Schedule:",
-            f"every {_interval(planned['intervalSeconds'])} into {planned['folder']}",
-        )
-    if good is not None:
-        totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
-        rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {good['folder']} ({totals})")
-    if found["isRunning"]:
-        progress = found["progress"]
-        rows.append(("Running:", _progress_text(_progress_of(progress)) if progress else "yes"))
-    if error is not None:
-        rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
-    if found["isOverdue"]:
-        rows.append(("Overdue:", "yes"))
-    if found["unavailableReason"] is not None:
-        rows.append(("Unavailable:", found["unavailableReason"]))
-    print_table(rows)
-    return int(error is not None or found["isOverdue"])

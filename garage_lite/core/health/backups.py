@@ -1,33 +1,42 @@
-"""A node's record of its backups, and the rules for when one is due or overdue. No I/O."""
+"""A node's record of its backups, and the rules for which one is due or overdue. No I/O.
+
+The record is stored in two rows. One has everything. The other has what a release with a single
+backup folder reads, so that such a release still starts after an update is rolled back.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.schedule import Schedule
 
 TAG: Final = 1
 STATE_NAME: Final = "backups"
+DESTINATIONS_NAME: Final = "backup destinations"
+STATE_NAMES: Final = (STATE_NAME, DESTINATIONS_NAME)
+SECRETS_NAME: Final = "backup-secrets.json"
+"""The file in the metadata directory with the destinations' passphrases and credentials."""
+DESTINATIONS_MAX: Final = 8
+INTERVAL_SECONDS_DEFAULT: Final = 86_400
 INTERVAL_SECONDS_MIN: Final = 60
 INTERVAL_SECONDS_MAX: Final = 366 * 86_400
 RETRY_SECONDS: Final = 3600
 """Delay after a failed run, unless the interval is shorter."""
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
+SAMPLE_SECONDS: Final = 86_400
+"""Interval at which a sample of an off-site backup is read back."""
+FRIEND_PREFIX: Final = "friend:"
+RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
+_ONE_GENERATION: Final = (1, 0, 0, 0)
 
 
-class BackupSchedule(NamedTuple):
-    folder: str
-    interval_s: int
-    since_ms: int
-    """When the folder was chosen."""
-    good_ms: int | None = None
-    """The time of the newest complete backup in the folder."""
-    run: int = 0
-    """Grows before each run into the folder, and is stored in its backup. If the folder has a
-    greater number than the node, the node has gone back to an older state."""
+class PassphraseRequired(InvalidArgument):
+    """The destination is encrypted, and its passphrase is missing or wrong."""
 
 
 class GoodBackup(NamedTuple):
@@ -35,6 +44,7 @@ class GoodBackup(NamedTuple):
 
     made_ms: int
     folder: str
+    """The address of its destination."""
     objects: int
     size: int
 
@@ -45,10 +55,11 @@ class FailedRun(NamedTuple):
 
 
 class Verification(NamedTuple):
-    """The result of reading the whole scheduled backup."""
+    """The result of reading a scheduled backup, or a sample of it."""
 
     at_ms: int
     error: str | None
+    is_sample: bool = False
 
 
 class Progress(NamedTuple):
@@ -64,73 +75,198 @@ class Progress(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class BackupRecord:
-    schedule: BackupSchedule | None = None
-    last_good: GoodBackup | None = None
+class ScheduleOptions:
+    """What an owner may set for a destination besides its interval. What is left out stays."""
+
+    add: bool = False
+    """Whether a new destination is a further one, instead of replacing the scheduled folder."""
+    encrypt: bool = False
+    passphrase: str | None = field(default=None, repr=False)
+    generated_passphrase: str | None = field(default=None, repr=False)
+    """Protects a new backup if there is no other passphrase for it."""
+    credentials: tuple[str, str] | None = field(default=None, repr=False)
+    region: str | None = None
+    bandwidth: str | None = None
+    retention: Mapping[str, int] = field(default_factory=dict)
+    """The numbers to change, by their names in RETENTION_FIELDS."""
+
+
+class BackupSchedule(NamedTuple):
+    """One scheduled destination. New fields go last; the first five are in both rows."""
+
+    address: str
+    interval_s: int
+    since_ms: int
+    """When the destination was chosen."""
+    good_ms: int | None = None
+    """The time of the newest complete backup in it."""
+    run: int = 0
+    """Grows before each run, and is stored in the backup. If the destination has a greater number
+    than the node, the node has gone back to an older state."""
+    objects: int = 0
+    size: int = 0
     failure: FailedRun | None = None
-    """The failure of the last run into the scheduled folder, if it failed."""
+    """The failure of the last run, or the damage that was found since."""
+    verification: Verification | None = None
+    retention: tuple[int, ...] = _ONE_GENERATION
+    """The policy that the destination had when it was last read, or the one that is to be set."""
+    is_retention_pending: bool = False
+    is_retention_chosen: bool = False
+    generations: int | None = None
+    is_encrypted: bool = False
+    region: str | None = None
+    bandwidth: str = ""
+    is_requested: bool = False
+    """Whether the owner has asked for a run that has not ended yet."""
+
+    @property
+    def is_folder(self) -> bool:
+        return self.address.startswith("/")
+
+    @property
+    def suggests_history(self) -> bool:
+        return self.retention == _ONE_GENERATION and not self.is_retention_chosen
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether to start a run. Recorded times in the future do not delay it."""
-        if self.schedule is None:
-            return False
         failures = int(self.failure is not None)
-        last_ms = self.failure.at_ms if self.failure else self.schedule.good_ms
-        rule = Schedule(self.schedule.interval_s, retry_first_s=RETRY_SECONDS)
+        last_ms = self.failure.at_ms if self.failure else self.good_ms
+        rule = Schedule(self.interval_s, retry_first_s=RETRY_SECONDS)
         return last_ms is None or rule.due_ms(now_ms, last_ms, last_ms, failures) == now_ms
 
     def is_overdue(self, now_ms: int) -> bool:
-        if self.schedule is None:
+        allowed_s = self.interval_s + max(self.interval_s // 2, GRACE_SECONDS_MIN)
+        return now_ms > (self.since_ms if self.good_ms is None else self.good_ms) + 1000 * allowed_s
+
+    def is_sample_due(self, now_ms: int) -> bool:
+        if self.is_folder or self.good_ms is None or self.failure is not None:
             return False
-        _, interval_s, since_ms, good_ms, _ = self.schedule
-        allowed_s = interval_s + max(interval_s // 2, GRACE_SECONDS_MIN)
-        return now_ms > (since_ms if good_ms is None else good_ms) + 1000 * allowed_s
-
-    def overdue_folder(self, now_ms: int) -> str | None:
-        return self.schedule.folder if self.schedule and self.is_overdue(now_ms) else None
-
-    @property
-    def run(self) -> int:
-        return 0 if self.schedule is None else self.schedule.run
-
-    def scheduled(
-        self, folder: str, interval_s: int, now_ms: int, run_found: int | None = 0
-    ) -> BackupRecord:
-        """`run_found` is the run number of the backup in the folder, or None if it has none."""
-        run = max(self.run, run_found or 0)
-        if self.schedule and self.schedule.folder == folder and run_found is not None:
-            schedule = self.schedule._replace(interval_s=interval_s, run=run)
-        else:
-            schedule = BackupSchedule(folder, interval_s, now_ms, run=run)
-        return replace(self, schedule=schedule, failure=None)
-
-    def begun(self, folder: str, now_ms: int) -> BackupRecord:
-        """The number follows the clock, so that two copies of a node don't use the same one."""
-        if self.schedule is None or self.schedule.folder != folder:
-            return self
-        return replace(self, schedule=self.schedule._replace(run=max(self.run + 1, now_ms)))
-
-    def succeeded(self, backup: GoodBackup) -> BackupRecord:
-        if self.schedule is None or self.schedule.folder != backup.folder:
-            return replace(self, last_good=backup)
-        schedule = self.schedule._replace(good_ms=backup.made_ms)
-        return replace(self, schedule=schedule, last_good=backup, failure=None)
-
-    def failed(self, folder: str, failure: FailedRun) -> BackupRecord:
-        if self.schedule is None or self.schedule.folder != folder:
-            return self
-        return replace(self, failure=failure)
-
-    def encode(self) -> bytes:
-        return encode(TAG, [self.schedule, self.last_good, self.failure])
+        if self.verification is None:
+            return True
+        at_ms, error, _ = self.verification
+        rule = Schedule(SAMPLE_SECONDS, retry_first_s=RETRY_SECONDS)
+        return rule.due_ms(now_ms, at_ms, at_ms, int(error is not None)) == now_ms
 
     @classmethod
-    def decode(cls, data: bytes | None) -> BackupRecord:
-        if data is None:
-            return cls()
-        schedule, good, failure = decode(data, TAG)
-        return cls(
-            BackupSchedule(*schedule) if schedule else None,
-            GoodBackup(*good) if good else None,
-            FailedRun(*failure) if failure else None,
+    def unpack(cls, fields: list[Any]) -> BackupSchedule:
+        found = cls(*fields[: len(cls._fields)])
+        return found._replace(
+            failure=found.failure and FailedRun(*found.failure),
+            verification=found.verification and Verification(*found.verification),
+            retention=tuple(found.retention),
         )
+
+
+@dataclass(frozen=True, slots=True)
+class BackupRecord:
+    destinations: tuple[BackupSchedule, ...] = ()
+    last_good: GoodBackup | None = None
+    """The last complete backup to any destination, scheduled or not."""
+
+    @property
+    def schedule(self) -> BackupSchedule | None:
+        """The first scheduled folder."""
+        return next((each for each in self.destinations if each.is_folder), None)
+
+    def find(self, address: str) -> BackupSchedule | None:
+        return next((each for each in self.destinations if each.address == address), None)
+
+    def run_of(self, address: str) -> int:
+        found = self.find(address)
+        return 0 if found is None else found.run
+
+    def replaced_by(self, address: str, *, add: bool) -> str | None:
+        """Return the address that scheduling `address` removes, if any. Raises InvalidArgument."""
+        if not self.destinations or self.find(address) is not None:
+            return None
+        folders = [each.address for each in self.destinations if each.is_folder]
+        if not add and (not address.startswith("/") or len(folders) > 1):
+            raise InvalidArgument(
+                "Other backups are already scheduled. Add this destination with `--add`, or remove"
+                " another first."
+            )
+        if not add and folders:
+            return folders[0]
+        if len(self.destinations) >= DESTINATIONS_MAX:
+            raise InvalidArgument(f"A node can have at most {DESTINATIONS_MAX} scheduled backups.")
+        return None
+
+    def scheduled(
+        self,
+        address: str,
+        interval_s: int,
+        now_ms: int,
+        run_found: int | None = 0,
+        replacing: str | None = None,
+    ) -> BackupRecord:
+        """`run_found` is the run number of the destination's backup, or None if it has none."""
+        old = self.find(address)
+        run = max(self.run_of(replacing or address), run_found or 0)
+        if old is not None and run_found is not None:
+            new = old._replace(interval_s=interval_s, run=run, failure=None)
+        else:
+            new = BackupSchedule(address, interval_s, now_ms, run=run)
+        places = (address, replacing)
+        kept = tuple(new if each.address in places else each for each in self.destinations)
+        return replace(self, destinations=kept if new in kept else (*kept, new))
+
+    def without(self, addresses: Collection[str]) -> BackupRecord:
+        kept = (each for each in self.destinations if each.address not in addresses)
+        return replace(self, destinations=tuple(kept))
+
+    def changed(self, address: str, **fields: Any) -> BackupRecord:
+        """Change fields of a destination. Return this record if that changes nothing."""
+        destinations = tuple(
+            each._replace(**fields) if each.address == address else each
+            for each in self.destinations
+        )
+        is_same = destinations == self.destinations
+        return self if is_same else replace(self, destinations=destinations)
+
+    def begun(self, address: str, now_ms: int) -> BackupRecord:
+        """The number follows the clock, so that two copies of a node don't use the same one."""
+        return self.changed(address, run=max(self.run_of(address) + 1, now_ms))
+
+    def succeeded(self, backup: GoodBackup) -> BackupRecord:
+        made_ms, address, objects, size = backup
+        record = self.changed(address, good_ms=made_ms, objects=objects, size=size, failure=None)
+        return replace(record, last_good=backup)
+
+    def failed(self, address: str, failure: FailedRun) -> BackupRecord:
+        return self.changed(address, failure=failure)
+
+    def rows(self) -> dict[str, bytes]:
+        """Return the state to store, by name. The rows must be written together."""
+        folder = self.schedule
+        single = [folder and folder[:5], self.last_good, folder and folder.failure]
+        return {
+            STATE_NAME: encode(TAG, single),
+            DESTINATIONS_NAME: encode(TAG, [self.destinations]),
+        }
+
+    @classmethod
+    def load(cls, get: Callable[[str], bytes | None]) -> BackupRecord:
+        """Read the stored rows. The row of the single folder has the last word, because an older
+        release may have changed it. Raises StorageFailed."""
+        single, several = get(STATE_NAME), get(DESTINATIONS_NAME)
+        folder, good, failure = decode(single, TAG) if single else (None, None, None)
+        destinations = map(BackupSchedule.unpack, decode(several, TAG)[0] if several else ())
+        record = cls(tuple(destinations), GoodBackup(*good) if good else None)
+        before = record.schedule
+        if folder is None:
+            others = (each for each in record.destinations if not each.is_folder)
+            return replace(record, destinations=tuple(others))
+        address, interval_s, since_ms, good_ms, run = folder
+        if record.find(address) is None:
+            record = record.scheduled(address, interval_s, since_ms, run, before and before.address)
+        record = record.changed(
+            address,
+            interval_s=interval_s,
+            since_ms=since_ms,
+            good_ms=good_ms,
+            run=run,
+            failure=FailedRun(*failure) if failure else None,
+        )
+        if record.last_good is not None and record.last_good[:2] == (good_ms, address):
+            return record.changed(address, objects=good[2], size=good[3])
+        return record

@@ -63,6 +63,7 @@ class ConditionKind(Enum):
     """This node lacks blocks that it should store, and could not fetch them."""
     BACKUP_FAILED = "backup_failed"
     BACKUP_OVERDUE = "backup_overdue"
+    BACKUP_PASSPHRASE_UNCONFIRMED = "backup_passphrase_unconfirmed"
     MIRROR_BEHIND = "mirror_behind"
     HTTPS_FAILED = "https_failed"
     NOTIFICATIONS_LATE = "notifications_late"
@@ -82,6 +83,14 @@ MOMENTARY: Final = frozenset(
 """Kinds that are reported as single events and have no duration."""
 REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
+BACKUP_KINDS: Final = frozenset(
+    {
+        ConditionKind.BACKUP_FAILED,
+        ConditionKind.BACKUP_OVERDUE,
+        ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED,
+    }
+)
+"""Kinds that are about one scheduled destination."""
 LOSES_COPIES: Final = frozenset(
     {
         ConditionKind.DISK_FAILED,
@@ -115,6 +124,8 @@ REFUSES_WRITES: Final = "refusesWrites"
 """The detail that says whether a full disk or a wrong clock makes the node refuse writes now."""
 FROM_BACKUP: Final = "backup: "
 """The start of the reason of a recovery from a backup. The backup's address follows."""
+TURNED_OFF: Final = "turnedOff"
+"""The detail of a backup's condition that has ended because its schedule was removed."""
 WENT_BACK: Final = "wentBack"
 """The detail of a clock that no other clock contradicts, but that is behind the node's data. It
 may have been ahead before, and be right now."""
@@ -130,8 +141,9 @@ class HealthCondition:
 
     @property
     def key(self) -> str:
-        """Identifies the condition. Each certificate and each recovery has its own."""
-        own = "".join(f":{self.detail[by]}" for by in ("certificate", "at") if by in self.detail)
+        """Identifies the condition. Each certificate, recovery and destination has its own."""
+        names = ("certificate", "at", "destination")
+        own = "".join(f":{self.detail[by]}" for by in names if by in self.detail)
         return f"{self.kind.value}:{self.node}{own}"
 
     @property
@@ -139,7 +151,13 @@ class HealthCondition:
         """The name of the texts that describe the condition."""
         if self.kind is ConditionKind.DATA_RECOVERED and "backup" in self.detail:
             return "data_healed"
-        return "clock_went_back" if self.detail.get(WENT_BACK) else self.kind.value
+        if self.detail.get(WENT_BACK):
+            return "clock_went_back"
+        if self.detail.get(TURNED_OFF):
+            return "backup_off"
+        has_own_texts = self.kind in (ConditionKind.BACKUP_FAILED, ConditionKind.BACKUP_OVERDUE)
+        is_named = has_own_texts and "destination" in self.detail
+        return f"{self.kind.value}_at" if is_named else self.kind.value
 
     @property
     def fails_writes(self) -> bool:
@@ -172,6 +190,18 @@ class NodeObservation:
     clock_ahead_seconds: float | None = None
     """Clock offset from this node, for a peer that suspends writes because it distrusts its
     clock."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupObservation:
+    """One scheduled destination."""
+
+    address: str
+    error: str | None = None
+    """The reason why its last run failed."""
+    is_overdue: bool = False
+    is_unconfirmed: bool = False
+    """Whether the owner has yet to type its generated passphrase back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,12 +262,9 @@ class Observations:
     is_checking: bool = False
     """Whether this node does not know yet if it has all of its blocks."""
     compaction_error: str | None = None
-    backup_error: str | None = None
-    """The reason why the last scheduled backup failed."""
+    backups: tuple[BackupObservation, ...] = ()
     https_errors: tuple[tuple[str, str], ...] = ()
     """The name of each certificate that has failed, or "" for the HTTPS port, with the reason."""
-    overdue_backup: str | None = None
-    """The folder of the scheduled backup, if that is overdue."""
     mirrors_behind: tuple[tuple[str, str], ...] = ()
     """The name of each mirror that is behind, and the reason."""
     notification_lags: tuple[tuple[str, int], ...] = ()
@@ -344,12 +371,7 @@ def _local_conditions(
         if abs(observed.skew_seconds) <= SKEW_SECONDS:
             skew[WENT_BACK] = True
         yield HealthCondition(ConditionKind.CLOCK_WRONG, me, skew | holds)
-    if observed.backup_error is not None:
-        detail = {**name, "reason": observed.backup_error}
-        yield HealthCondition(ConditionKind.BACKUP_FAILED, me, detail)
-    if observed.overdue_backup is not None:
-        detail = {**name, "path": observed.overdue_backup}
-        yield HealthCondition(ConditionKind.BACKUP_OVERDUE, me, detail)
+    yield from _backup_conditions(observed, name, open_keys)
     for certificate, reason in observed.https_errors:
         detail = {**name, "certificate": certificate, "reason": reason}
         yield HealthCondition(ConditionKind.HTTPS_FAILED, me, detail)
@@ -402,6 +424,23 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         if observed.recovery[1].startswith(FROM_BACKUP):
             detail["backup"] = observed.recovery[1].removeprefix(FROM_BACKUP)
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
+
+
+def _backup_conditions(
+    observed: Observations, name: dict[str, str], open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    for at, backup in enumerate(observed.backups):
+        for kind, is_active, more in (
+            (ConditionKind.BACKUP_FAILED, backup.error is not None, {"reason": backup.error}),
+            (ConditionKind.BACKUP_OVERDUE, backup.is_overdue, {}),
+            (ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED, backup.is_unconfirmed, {}),
+        ):
+            if is_active:
+                found = HealthCondition(kind, observed.me, {**name, "path": backup.address, **more})
+                # A condition that a release with a single folder began continues under its key.
+                if at or found.key not in open_keys:
+                    found = replace(found, detail=found.detail | {"destination": backup.address})
+                yield found
 
 
 def _notification_conditions(

@@ -13,9 +13,11 @@ from enum import Enum
 from typing import Any, Final
 
 from garage_lite.core.health.conditions import (
+    BACKUP_KINDS,
     MOMENTARY,
     REFUSES_WRITES,
     REPORTER_KINDS,
+    TURNED_OFF,
     ConditionKind,
     HealthCondition,
     Observations,
@@ -74,11 +76,25 @@ def newest_first(events: Iterable[HealthEvent]) -> list[HealthEvent]:
     """Sort events for display, without the starts that were recorded again with more details."""
     shown = []
     later: dict[str, Transition] = {}
-    for event in sorted(events, key=lambda event: event.at_ms, reverse=True):
+    for event in without_repeats(sorted(events, key=lambda event: event.at_ms, reverse=True)):
         if not (event.turn is Transition.BEGUN and later.get(event.about.key) is Transition.BEGUN):
             shown.append(event)
         later[event.about.key] = event.turn
     return shown
+
+
+def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
+    """Drop the events that say the same as an earlier one of the list.
+
+    A write of the log that seemed to fail may have been stored, and is then repeated. Turning a
+    backup off ends all of its conditions at once.
+    """
+    first: dict[tuple[Any, ...], HealthEvent] = {}
+    for event in events:
+        about = event.about
+        what = (about.node, about.detail.get("path")) if about.detail.get(TURNED_OFF) else about.key
+        first.setdefault((event.at_ms, event.turn, what), event)
+    return list(first.values())
 
 
 def new_events(
@@ -107,8 +123,18 @@ def new_events(
         about_others = event.about.kind in REPORTER_KINDS
         is_mine = seen.is_reporter if about_others else event.about.node == seen.me
         if is_mine and key not in present:
-            found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, event.about))
+            about = _as_ended(event.about, seen)
+            found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, about))
     return found
+
+
+def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition:
+    """Mark a backup that is no longer scheduled, so that it is not reported as working again."""
+    scheduled = [each.address for each in seen.backups]
+    path = condition.detail.get("path")
+    if condition.kind not in BACKUP_KINDS or path in scheduled or (path is None and scheduled):
+        return condition
+    return replace(condition, detail={"path": "?", **condition.detail, TURNED_OFF: True})
 
 
 def _for_log(condition: HealthCondition) -> HealthCondition:

@@ -178,7 +178,10 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("expire_old")
             yield RemedyAction("add_node")
         case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
-            yield RemedyAction("check_backup")
+            is_folder = condition.detail.get("path", "/").startswith("/")
+            yield RemedyAction("check_backup" if is_folder else "check_offsite_backup")
+        case ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED:
+            yield RemedyAction("confirm_passphrase")
         case ConditionKind.MIRROR_BEHIND:
             yield RemedyAction("check_mirror")
         case ConditionKind.HTTPS_FAILED:

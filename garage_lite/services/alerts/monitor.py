@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import conditions
-from garage_lite.core.health.events import HealthEvent, new_events, still_open
+from garage_lite.core.health.events import HealthEvent, new_events, still_open, without_repeats
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.services.alerts.operations import CHANNELS, language, send
@@ -69,12 +69,13 @@ class HealthMonitor:
         seen = await observe(context)
         found = conditions(seen, set(still_open(events)))
         new = new_events(found, events, context.clock.now_ms(), seen)
-        for event in new:
+        announced = without_repeats(new)
+        for event in announced:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         await self._log.add(new)
         stored = context.catalog.setting(ALERTS) or {}
         for channel, outbox in self._outboxes.items():
-            outbox.update(stored.get(channel), new, context.clock.now_ms())
+            outbox.update(stored.get(channel), announced, context.clock.now_ms())
             await self._send_alerts(channel, stored.get(channel), outbox)
         return new
 

@@ -1,9 +1,20 @@
-"""Operations on this node's scheduled backups. None of them returns the content of a backup."""
+"""Operations on this node's scheduled backups. None of them returns the content of a backup, a
+passphrase or a secret key."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
+from garage_lite.core.health.backups import (
+    FRIEND_PREFIX,
+    RETENTION_FIELDS,
+    BackupSchedule,
+    FailedRun,
+    Progress,
+    ScheduleOptions,
+    Verification,
+)
+from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -20,61 +31,153 @@ async def get_status(context: AdminContext, fields: AdminFields) -> Any:
 
 @changes("SetBackupSchedule", password=True, refresh=False)
 async def set_schedule(context: AdminContext, fields: AdminFields) -> Any:
-    """Set the folder and the interval, or remove the schedule."""
-    folder, interval_s = fields.optional_text("folder"), fields.optional_number("intervalSeconds")
+    """Add, change or replace a destination, or remove one or all."""
+    backups = context.services.require(BACKUPS)
+    folder, destination = fields.optional_text("folder"), fields.optional_text("destination")
+    interval_s, options = fields.optional_number("intervalSeconds"), _options(fields)
     force, remove = fields.flag("force"), fields.flag("remove")
     fields.end()
-    if folder is not None and interval_s is not None and not remove:
-        await context.services.require(BACKUPS).set_schedule(folder, interval_s, force)
-    elif remove and folder is None and interval_s is None:
-        await context.services.require(BACKUPS).clear_schedule()
+    is_generated = False
+    if remove and folder is None and interval_s is None and options == ScheduleOptions():
+        await backups.clear_schedule(destination)
+    elif not remove and destination is not None and folder is None:
+        is_generated = await backups.set_schedule(destination, interval_s, force, options)
+    elif not remove and destination is None and folder is not None and interval_s is not None:
+        if not folder.startswith("/"):
+            raise bad_request("The folder must be an absolute path, such as /mnt/disk/backup.")
+        is_generated = await backups.set_schedule(folder, interval_s, force, options)
     else:
-        raise bad_request("Give either folder and intervalSeconds, or remove.")
-    return _status(context)
+        raise bad_request("Give either folder and intervalSeconds, or destination, or remove.")
+    return {**_status(context), "usedGeneratedPassphrase": is_generated}
 
 
-@changes("StartBackup", body=Body.NONE, password=False, refresh=False)
+def _options(fields: AdminFields) -> ScheduleOptions:
+    key, secret = fields.optional_text("accessKeyId"), fields.optional_text("secretAccessKey")
+    if (key is None) != (secret is None):
+        raise bad_request("Give both accessKeyId and secretAccessKey.")
+    return ScheduleOptions(
+        add=fields.flag("add"),
+        encrypt=fields.flag("encrypt"),
+        passphrase=fields.optional_text("passphrase"),
+        generated_passphrase=fields.optional_text("generatedPassphrase"),
+        credentials=None if key is None or secret is None else (trim(key), trim(secret)),
+        region=fields.optional_text("region"),
+        bandwidth=fields.optional_text("bandwidth"),
+        retention=fields.inner("retention", _retention) or {},
+    )
+
+
+def _retention(fields: AdminFields) -> dict[str, int]:
+    return {name: fields.number(name) for name in RETENTION_FIELDS if fields.has(name)}
+
+
+@changes("StartBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def start(context: AdminContext, fields: AdminFields) -> Any:
-    context.services.require(BACKUPS).run_now()
+    backups, destination = context.services.require(BACKUPS), fields.optional_text("destination")
+    fields.end()
+    backups.run_now(destination)
+    await backups.save_requests()
     return _status(context)
 
 
-@changes("VerifyBackup", body=Body.NONE, password=False, refresh=False)
+@changes("VerifyBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def verify(context: AdminContext, fields: AdminFields) -> Any:
-    context.services.require(BACKUPS).verify_now()
+    destination = fields.optional_text("destination")
+    fields.end()
+    context.services.require(BACKUPS).verify_now(destination)
     return _status(context)
+
+
+@changes("ConfirmBackupPassphrase", password=False, refresh=False)
+async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
+    destination, typed = fields.text("destination"), fields.text("passphrase")
+    fields.end()
+    await context.services.require(BACKUPS).confirm_passphrase(destination, typed)
+    return _status(context)
+
+
+@reads("ListBackupGenerations", "destination", refresh=False)
+async def list_generations(context: AdminContext, fields: AdminFields) -> Any:
+    destination = fields.text("destination")
+    fields.end()
+    return await context.services.require(BACKUPS).generations(destination)
 
 
 def _status(context: AdminContext) -> dict[str, Any]:
-    backups = context.services.require(BACKUPS)
-    record, progress, verified = backups.record, backups.progress, backups.verification
-    schedule, good, failure = record.schedule, record.last_good, record.failure
+    backups, now_ms = context.services.require(BACKUPS), context.clock.now_ms()
+    destinations, good = backups.record.destinations, backups.record.last_good
+    first = backups.record.schedule or next(iter(destinations), None)
+    failures = [each.failure for each in destinations if each.failure]
+    verifications = [each.verification for each in destinations if each.verification]
     return {
-        "schedule": schedule
+        "schedule": first
         and {
-            "folder": schedule.folder,
-            "intervalSeconds": schedule.interval_s,
-            "lastGoodAt": format_optional_date(schedule.good_ms),
+            "folder": first.address,
+            "intervalSeconds": first.interval_s,
+            "lastGoodAt": format_optional_date(first.good_ms),
         },
         "lastGood": good
-        and {
-            "madeAt": format_date(good.made_ms),
-            "ageSeconds": max(0, context.clock.now_ms() - good.made_ms) // 1000,
-            "folder": good.folder,
-            "objects": good.objects,
-            "bytes": good.size,
-        },
-        "lastError": failure and {"at": format_date(failure.at_ms), "message": failure.message},
-        "lastVerification": verified
-        and {"at": format_date(verified.at_ms), "error": verified.error},
-        "isOverdue": record.is_overdue(context.clock.now_ms()),
+        and {**_good(good.made_ms, good.objects, good.size, now_ms), "folder": good.folder},
+        "lastError": _failure(max(failures, default=None)),
+        "lastVerification": _verification(
+            max(verifications, key=lambda each: (each.error is not None, each.at_ms), default=None)
+        ),
+        "isOverdue": any(each.is_overdue(now_ms) for each in destinations),
         "isRunning": backups.is_running,
-        "progress": progress
-        and {
-            "phase": progress.phase,
-            "done": progress.done,
-            "total": progress.total,
-            "bytes": progress.size,
-        },
+        "progress": _progress(backups.progress),
         "unavailableReason": backups.refusal,
+        "destinations": [_destination(backups, each, now_ms) for each in destinations],
     }
+
+
+def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) -> dict[str, Any]:
+    address, good_ms = schedule.address, schedule.good_ms
+    secrets, state = backups.secrets.of(address), backups.state_of(address)
+    offsite_kind = "friend" if address.startswith(FRIEND_PREFIX) else "s3"
+    return {
+        "destination": address,
+        "kind": "folder" if schedule.is_folder else offsite_kind,
+        "intervalSeconds": schedule.interval_s,
+        "bandwidth": schedule.bandwidth,
+        "retention": dict(zip(RETENTION_FIELDS, schedule.retention, strict=True)),
+        "suggestsHistory": schedule.suggests_history,
+        "generations": schedule.generations,
+        "isEncrypted": schedule.is_encrypted,
+        "isPassphraseConfirmed": not (schedule.is_encrypted and secrets.is_unconfirmed),
+        "accessKeyId": secrets.access_key_id,
+        "lastGood": None
+        if good_ms is None
+        else _good(good_ms, schedule.objects, schedule.size, now_ms),
+        "lastError": _failure(schedule.failure),
+        "lastVerification": _verification(schedule.verification),
+        "isOverdue": schedule.is_overdue(now_ms),
+        "state": state,
+        "progress": _progress(backups.progress) if state in ("running", "verifying") else None,
+    }
+
+
+def _good(made_ms: int, objects: int, size: int, now_ms: int) -> dict[str, Any]:
+    return {
+        "madeAt": format_date(made_ms),
+        "ageSeconds": max(0, now_ms - made_ms) // 1000,
+        "objects": objects,
+        "bytes": size,
+    }
+
+
+def _failure(failure: FailedRun | None) -> dict[str, Any] | None:
+    if failure is None:
+        return None
+    return {"at": format_date(failure.at_ms), "message": failure.message}
+
+
+def _verification(found: Verification | None) -> dict[str, Any] | None:
+    if found is None:
+        return None
+    return {"at": format_date(found.at_ms), "error": found.error, "isSample": found.is_sample}
+
+
+def _progress(found: Progress | None) -> dict[str, Any] | None:
+    if found is None:
+        return None
+    return {"phase": found.phase, "done": found.done, "total": found.total, "bytes": found.size}

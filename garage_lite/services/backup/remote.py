@@ -31,7 +31,7 @@ from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.location import Claimant, Seen
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Owner
-from garage_lite.services.backup.service import BackupService
+from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
 from garage_lite.services.backup.source import (
     BATCH_BLOCKS,
     PAGE_ROWS,
@@ -41,7 +41,7 @@ from garage_lite.services.backup.source import (
     StoredRow,
 )
 
-OPERATION: Final = "BackupSource"
+OPERATION: Final = SOURCE_OPERATION
 PROTOCOL: Final = 2
 """Releases that write backups of format 1 send `open` without this number, and reject it."""
 RENEW_SECONDS: Final = 10.0

@@ -1,6 +1,9 @@
 """The running node's part in backups: it serves as a source, and it runs the schedule.
 
-One backup runs at a time. From before its snapshot until its end, no block is deleted.
+One backup or verification runs at a time, which bounds the memory. The destination that has waited
+longest goes first. A long run yields to the others, and later continues with what it has copied.
+
+Every node imports this module, so it imports the rest of the package only when that is needed.
 """
 
 from __future__ import annotations
@@ -8,55 +11,58 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import importlib
 import logging
-from collections.abc import AsyncIterator
-from dataclasses import replace
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.errors import (
-    DiskFull,
-    GarageLiteError,
-    InvalidArgument,
-    NotAllowedHere,
-    StorageFailed,
-)
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import (
-    INTERVAL_SECONDS_MAX,
-    INTERVAL_SECONDS_MIN,
-    STATE_NAME,
+    FRIEND_PREFIX,
+    INTERVAL_SECONDS_DEFAULT,
     BackupRecord,
+    BackupSchedule,
     FailedRun,
     Progress,
+    ScheduleOptions,
     Verification,
 )
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.node import Node
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.folder import Claimant, Folder, claim
-from garage_lite.services.backup.format import INDEX, BackupFailed
-from garage_lite.services.backup.history import NodeHistory
-from garage_lite.services.backup.host import Host, threads
-from garage_lite.services.backup.mounts import remember_mount
-from garage_lite.services.backup.source import (
-    Change,
-    LocalSource,
-    Metadata,
-    NodeParts,
-    check_single_node,
-)
-from garage_lite.services.backup.verify import verify
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location, normal_address
+from garage_lite.services.backup.passphrase import as_generated, new_passphrase
+from garage_lite.services.backup.repository.backend import Backend, BackupFailed
+from garage_lite.services.backup.secret_file import SecretFile, Secrets
+from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
+
+if TYPE_CHECKING:
+    from garage_lite.services.backup.healing import Healer
+    from garage_lite.services.backup.repository.root import Root
+    from garage_lite.services.backup.scheduled import Destination
+    from garage_lite.services.backup.source import BackupSource
+    from garage_lite.services.transfer.mirror.bandwidth import Limit
 
 log = logging.getLogger(__name__)
 
-SNAPSHOT_NAME: Final = "backup-snapshot"
-"""The running backup's snapshot, in the metadata directory so that its SSTables are links."""
+Change = Callable[[BackupRecord], BackupRecord]
+Connect = Callable[[], AbstractAsyncContextManager[Backend]]
+
+SOURCE_OPERATION: Final = "BackupSource"
+"""The RPC that `remote.py` serves."""
 BUSY_SECONDS: Final = 5.0
 """How long a backup waits for the previous one to end."""
+CHECK_SECONDS: Final = 45.0
+"""Time for testing an off-site destination. It is shorter than the command line's timeout."""
+TURN_SECONDS: Final = (900, 1800, 3600, 7200, 14_400)
+"""How long a run may keep another destination waiting. It grows each time that a run has yielded,
+because every start reads the metadata again."""
 _MESSAGE_CHARS_MAX: Final = 1000
 _DAMAGE_NOTED: Final = (
     "A verification has found damage in the backup. The next backup repairs it. To start one now,"
@@ -68,71 +74,85 @@ _RIGHTS_ADVICE: Final = (
 )
 
 
+@dataclass(slots=True)
+class _Activity:
+    """The scheduler's current job."""
+
+    address: str
+    is_backup: bool
+    started_us: int
+    progress: Progress
+    has_yielded: bool = False
+
+
+async def _import(name: str) -> None:
+    """Import a module of this package in a thread, because it would stall the event loop."""
+    await asyncio.to_thread(importlib.import_module, f"{__package__}.{name}")
+
+
 class BackupService:
     """The backups of one running node. Run `run_schedule` in a task."""
 
     def __init__(self, host: Host, node: Node, hostname: str, console_directory: str) -> None:
         self._host, self._node = host, node
-        self._store = node.storage.blocks.store
-        directories = self._store.files.directories
-        history = NodeHistory(
-            node.state.get,
-            lambda: node.metadata.position[1],
-            lambda: node.losses.open,
-            node.losses.record,
-        )
-        self._parts = NodeParts(
-            host,
-            node.config,
-            node.key,
-            hostname,
-            console_directory,
-            directories,
-            history,
-            self._read_block,
-        )
-        self.record = BackupRecord.decode(node.state.get(STATE_NAME))
-        self.progress: Progress | None = None
-        """The progress of the scheduled run, or None if there is none."""
-        self.verification: Verification | None = None
-        """The last verification of the scheduled folder since the node started."""
+        self._hostname, self._console_directory = hostname, console_directory
+        self.record = BackupRecord.load(node.state.get)
+        self.secrets = SecretFile(host.files, node.config.metadata_dir)
         self.directories = [node.config.metadata_dir, *(d.path for d in node.config.data_dir)]
-        self._is_verifying = False
-        self._was_missing = True  # the disk may have returned while the node was off
+        self.connect_friend: Callable[[str], Connect] | None = None
+        """Returns the way to reach the box of the friend with this name."""
+        self.offsite_limits: Sequence[Limit] = ()
+        """The node's own bandwidth limits."""
+        self._activity: _Activity | None = None
+        self._requested = {each.address for each in self.record.destinations if each.is_requested}
+        self._to_verify: set[str] = set()
+        self._present: set[str] = set()
+        """The folders that were there when last seen. A disk may return while the node is off."""
+        self._started_us: dict[str, int] = {}
+        self._yields: Counter[str] = Counter()
+        self._healer: Healer | None = None
         self._exclusive = asyncio.Lock()
         self._recording = asyncio.Lock()
-        self._is_requested = False
+        self._changing = asyncio.Lock()
         # The rest lets blocks be deleted between runs that take longer than their interval.
         self._scheduler = Scheduler(node.workers.runner, self._next_job, POLL_SECONDS)
 
+    # --- the state
+
     @property
     def is_running(self) -> bool:
-        """Whether a backup runs or is about to, for the schedule or for a command."""
-        return self._exclusive.locked() or self._is_requested or self.progress is not None
+        """Whether a backup or a verification runs or is about to, also for a command."""
+        is_waiting = bool(self._requested or self._to_verify)
+        return self._exclusive.locked() or is_waiting or self._activity is not None
+
+    @property
+    def progress(self) -> Progress | None:
+        """The progress of the scheduled run or the verification, or None if there is none."""
+        if self._activity is not None:
+            return self._activity.progress
+        return Progress("verify") if self._to_verify else None
+
+    def state_of(self, address: str) -> str:
+        if self._activity is not None and self._activity.address == address:
+            return "running" if self._activity.is_backup else "verifying"
+        return "waiting" if address in self._requested | self._to_verify else "idle"
 
     @property
     def refusal(self) -> str | None:
         """The reason why this node can't be backed up, or None."""
-        try:
-            check_single_node(self._node.layout.history, self._node.key)
-        except BackupFailed as error:
-            return error.message
-        return None
+        return None if self._node.layout.history.current.ready else NO_LAYOUT
 
-    async def _read_block(self, block: BlockHash) -> StoredBlock:
-        blocks = self._store.files
-        try:
-            return await blocks.get_stored(block)
-        except StorageFailed as error:
-            if blocks.is_indexing:  # it may not be lost
-                raise BackupFailed(
-                    "The node is still indexing its pack files. Try again when it has finished;"
-                    " `garage-lite worker list` shows the progress."
-                ) from error
-            raise
-
-    async def _claimant(self) -> Claimant:
-        return await asyncio.to_thread(self._parts.claimant, self._node.metadata.position[0])
+    def observations(self) -> tuple[BackupObservation, ...]:
+        now_ms = self._host.clock.now_ms()
+        return tuple(
+            BackupObservation(
+                each.address,
+                None if each.failure is None else each.failure.message,
+                each.is_overdue(now_ms),
+                each.is_encrypted and self.secrets.of(each.address).is_unconfirmed,
+            )
+            for each in self.record.destinations
+        )
 
     async def _note(self, change: Change) -> None:
         """Change the record. A node whose metadata takes no writes must still be backed up, so
@@ -142,23 +162,23 @@ class BackupService:
             if self.record is before:
                 return
             try:
-                await self._node.state.set(STATE_NAME, self.record.encode())
+                await self._node.state.set_together(self.record.rows())
             except GarageLiteError as error:
                 log.warning("The record of backups can't be saved: %s", error.message)
 
-    def _remove_snapshot(self) -> None:
-        path = f"{self._node.config.metadata_dir}/{SNAPSHOT_NAME}"
-        try:
-            if self._host.files.exists(path):
-                remove_snapshot(self._host.files, path)
-        except OSError as error:
-            log.warning("%s can't be removed: %s", path, error)
+    async def _note_fields(self, address: str, **fields: Any) -> None:
+        await self._note(lambda record: record.changed(address, **fields))
+
+    async def _note_failure(self, address: str, message: str) -> None:
+        failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])
+        await self._note_fields(address, failure=failure)
 
     @contextlib.asynccontextmanager
-    async def source(self) -> AsyncIterator[LocalSource]:
+    async def source(self) -> AsyncIterator[BackupSource]:
         """Serve as the source of one backup. Raises BackupFailed."""
-        node = self._node
-        check_single_node(node.layout.history, node.key)
+        await _import("running")
+        from garage_lite.services.backup.running import node_source
+
         try:
             async with asyncio.timeout(BUSY_SECONDS):
                 await self._exclusive.acquire()
@@ -166,189 +186,422 @@ class BackupService:
             raise BackupFailed(
                 "Another backup of this node is running. Try again when it has finished."
             ) from None
-        async with contextlib.AsyncExitStack() as end:
-            end.callback(self._exclusive.release)
-            run, stack = await end.enter_async_context(threads(1))
-            stack.callback(self._remove_snapshot)
-            end.enter_context(self._store.leases.hold_all_blocks())
-
-            async def open_metadata() -> Metadata:
-                await run(self._remove_snapshot)
-                try:
-                    path = await node.metadata.snapshot(SNAPSHOT_NAME, node.config.metadata_dir)
-                except DiskFull as error:
-                    raise BackupFailed(
-                        f"The disk of {node.config.metadata_dir} has no room for a snapshot. Free"
-                        " some space, or stop the node and back it up then."
-                    ) from error
-                return await run(Metadata, self._host, path, stack)
-
-            claimant, mark_saved = await self._claimant(), node.storage.keyring.mark_saved
-            yield LocalSource(self._parts, claimant, run, open_metadata, self._note, mark_saved)
-
-    # --- the schedule
-
-    async def set_schedule(self, path: str, interval_s: int, force: bool) -> None:
-        """Check and prepare the folder, then store the schedule. Raises GarageLiteError."""
-        if not INTERVAL_SECONDS_MIN <= interval_s <= INTERVAL_SECONDS_MAX:
-            raise InvalidArgument("The interval must be between one minute and 366 days.")
-        if not path.startswith("/") or "\0" in path or ".." in path.split("/"):
-            raise InvalidArgument("The folder must be an absolute path, such as /mnt/disk/backup.")
-        path = "/" + "/".join(part for part in path.split("/") if part not in ("", "."))
-        folder, schedule = Folder(self._host.files, path), self.record.schedule
-        is_same = schedule is not None and schedule.folder == path
-        found: int | None = 0
         try:
-            check_single_node(self._node.layout.history, self._node.key)
-            async with threads(1) as (run, locks):
-                with folder.explaining_errors():
-                    if not (is_same and self.progress is not None):  # the run has claimed it
-                        claimant = await self._claimant()
-                        found = (await run(claim, self._host, folder, claimant, locks, force)).run
-                    mount = await run(self._host.mount_point, path)
-                await run(remember_mount, self._host, self._node.config.metadata_dir, path, mount)
-        except BackupFailed as error:
-            is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
-            raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
-        now_ms = self._host.clock.now_ms()
-        await self._store_schedule(lambda record: record.scheduled(path, interval_s, now_ms, found))
-        if not is_same:
-            self._cancel_run()
+            async with node_source(
+                self._host, self._node, self._hostname, self._console_directory, self._note
+            ) as source:
+                yield source
+        finally:
+            self._exclusive.release()
 
-    async def clear_schedule(self) -> None:
-        """Remove the schedule and cancel its run. The folder keeps its backup."""
-        await self._store_schedule(lambda record: replace(record, schedule=None, failure=None))
-        self._is_requested = False
-        self._cancel_run()
+    # --- the destinations
 
-    async def _store_schedule(self, change: Change) -> None:
+    def _scheduled(self, address: str) -> BackupSchedule:
+        found = self.record.find(address) or self.record.find(normal_address(address))
+        if found is None:
+            raise InvalidArgument(
+                f"No backups into {normal_address(address)[:300]} are scheduled."
+                " `garage-lite backup status` shows the destinations."
+            )
+        return found
+
+    def _location(self, schedule: BackupSchedule, secrets: Secrets | None = None) -> Location:
+        address, connect = schedule.address, None
+        secrets = secrets or self.secrets.of(address)
+        if address.startswith(FRIEND_PREFIX) and self.connect_friend is not None:
+            connect = self.connect_friend(address.removeprefix(FRIEND_PREFIX))
+        return Location(
+            address,
+            passphrase=secrets.passphrase,
+            encrypt=schedule.is_encrypted,
+            credentials=secrets.credentials,
+            region=schedule.region,
+            bandwidth=schedule.bandwidth,
+            connect=connect,
+            limits=() if schedule.is_folder else self.offsite_limits,
+        )
+
+    async def location(self, address: str) -> Location:
+        """Return all that is needed to open a scheduled destination. Raises InvalidArgument."""
+        schedule = self._scheduled(address)
+        if schedule.is_encrypted and self.secrets.of(schedule.address).passphrase is None:
+            raise InvalidArgument(
+                f"This node no longer has the passphrase of the backup in {schedule.address}. Set"
+                " the schedule again, with the passphrase."
+            )
+        return self._location(schedule)
+
+    async def _open(self, location: Location) -> Destination:
+        await _import("scheduled")
+        from garage_lite.services.backup.scheduled import Destination
+
+        return Destination(self._host, self._node, location)
+
+    async def generations(self, address: str) -> dict[str, Any]:
+        """Return the result of ListBackupGenerations. Raises InvalidArgument."""
+        location = await self.location(address)
+        async with _checking(location.address):
+            return await (await self._open(location)).generations()
+
+    def new_passphrase(self) -> str:
+        return new_passphrase(self._host.entropy.token)
+
+    def passphrase_of(self, address: str) -> str | None:
+        """No Admin API operation may return this."""
+        return self.secrets.of(address).passphrase
+
+    async def confirm_passphrase(self, address: str, typed: str) -> None:
+        """Record that the owner has a generated passphrase. Raises InvalidArgument, StorageFailed.
+
+        A chosen one is never compared, so that this does not help to guess it.
+        """
+        async with self._changing:
+            address = self._scheduled(address).address
+            secrets = self.secrets.of(address)
+            if secrets.passphrase is None or as_generated(secrets.passphrase) is None:
+                raise InvalidArgument("This backup has no generated passphrase to confirm.")
+            if as_generated(typed) != secrets.passphrase:
+                raise InvalidArgument(
+                    "This is not the passphrase of the backup. Check each of its eight words."
+                )
+            await self.secrets.set(address, replace(secrets, is_unconfirmed=False))
+
+    # --- changes of the schedule
+
+    async def set_schedule(
+        self,
+        address: str,
+        interval_s: int | None = None,
+        force: bool = False,
+        options: ScheduleOptions = ScheduleOptions(),  # noqa: B008
+    ) -> bool:
+        """Check and prepare the destination, then store its schedule. Raises GarageLiteError.
+
+        Return whether the backup is now protected by `options.generated_passphrase`.
+        """
+        if self.refusal is not None:
+            raise InvalidArgument(self.refusal)
+        await _import("scheduled")
+        from garage_lite.services.backup.scheduled import check_request
+
+        address = check_request(address, interval_s, options)
+        async with self._changing:
+            replaced = self.record.replaced_by(address, add=options.add)
+            async with _checking(address):
+                fields, run, is_generated = await self._prepare(address, force, options)
+            old, now_ms = self.record.find(address), self._host.clock.now_ms()
+            every_s = interval_s or (old.interval_s if old else INTERVAL_SECONDS_DEFAULT)
+
+            def change(record: BackupRecord) -> BackupRecord:
+                record = record.scheduled(address, every_s, now_ms, run, replaced)
+                return record.changed(address, **fields)
+
+            await self._store(change)
+            if replaced is not None:
+                self._forget(replaced)
+            if old is not None and old.bandwidth != fields["bandwidth"]:
+                self._yield_turn(address)
+            await self._forget_secrets()
+        return is_generated
+
+    async def _prepare(
+        self, address: str, force: bool, options: ScheduleOptions
+    ) -> tuple[dict[str, Any], int | None, bool]:
+        """Return the fields of the schedule, the run number of its backup if there is one, and
+        whether the generated passphrase was used."""
+        from garage_lite.services.backup.scheduled import changed_schedule, retention_fields
+
+        old = self.record.find(address)
+        wanted = changed_schedule(old or BackupSchedule(address, 0, 0), options)
+        before = self.secrets.of(address)
+        secrets = before.changed(options)
+        found = await (await self._open(self._location(wanted, secrets))).describe()
+        root = None if found is None else found.root
+        is_encrypted = wanted.is_encrypted or (found is not None and found.is_encrypted)
+        wanted = wanted._replace(is_encrypted=is_encrypted)
+        # A new disk at a scheduled address gets the passphrase that the owner has written down.
+        is_known = options.passphrase or (old is not None and before.passphrase)
+        if is_generated := found is None and is_encrypted and not is_known:
+            secrets = secrets.generated(options)
+        retention = retention_fields(old, root, options.retention)
+        destination = await self._open(self._location(wanted, secrets))
+        if found is None and is_encrypted:
+            await self._create_encrypted(destination, address, secrets, force)
+        elif found is None or self.state_of(address) in ("idle", "waiting"):  # else it is in use
+            await destination.prepare(force)
+        if is_encrypted:
+            await self.secrets.set(address, secrets)
+        generations = () if root is None else root.generations
+        fields = {
+            "is_encrypted": is_encrypted,
+            "region": wanted.region,
+            "bandwidth": wanted.bandwidth,
+            "generations": len(generations),
+            **retention,
+        }
+        return fields, generations[0].summary.run if generations else None, is_generated
+
+    async def _create_encrypted(
+        self, destination: Destination, address: str, secrets: Secrets, force: bool
+    ) -> None:
+        """Store the passphrase before anything exists that only it can open."""
+        before = self.secrets.of(address)
+        await self.secrets.set(address, secrets)
+        try:
+            await destination.prepare(force)
+        except GarageLiteError:
+            with contextlib.suppress(GarageLiteError):  # the first error is the one to report
+                if await destination.describe() is None:
+                    await self.secrets.set(address, before)
+            raise
+
+    async def clear_schedule(self, address: str | None = None) -> None:
+        """Remove one destination or all, and cancel their runs. They keep their backups."""
+        async with self._changing:
+            removed = self._chosen(address) if address is not None else self._addresses()
+            await self._store(lambda record: record.without(removed))
+            for each in removed:
+                self._forget(each)
+            await self._forget_secrets()
+
+    async def _store(self, change: Change) -> None:
         async with self._recording:
             changed = change(self.record)
-            await self._node.state.set(STATE_NAME, changed.encode())
+            await self._node.state.set_together(changed.rows())
             self.record = changed
         self._scheduler.wake()
 
-    def _cancel_run(self) -> None:
-        self.verification = None
-        if self._scheduler.job is not None:
-            self._scheduler.job.cancel()
+    def _forget(self, address: str) -> None:
+        for addresses in (self._requested, self._to_verify, self._present):
+            addresses.discard(address)
+        self._started_us.pop(address, None)
+        self._yields.pop(address, None)
+        activity, job = self._activity, self._scheduler.job
+        if activity is not None and job is not None and activity.address == address:
+            job.cancel()
 
-    def run_now(self) -> None:
-        """Start a run into the scheduled folder, unless one is running. Raises NotAllowedHere."""
-        if self.record.schedule is None:
+    async def _forget_secrets(self) -> None:
+        try:
+            await self.secrets.keep_only(self._addresses())
+        except GarageLiteError as error:  # the schedule has changed all the same
+            log.warning("The secrets of a former backup can't be removed: %s", error.message)
+
+    # --- requests
+
+    def _addresses(self) -> list[str]:
+        return [each.address for each in self.record.destinations]
+
+    def _chosen(self, address: str | None) -> list[str]:
+        if address is not None:
+            return [self._scheduled(address).address]
+        if not self.record.destinations:
             raise NotAllowedHere(
                 "No backup folder is set. Set one with `garage-lite backup schedule`."
             )
-        self._is_requested = self.progress is None or self._is_verifying
+        return self._addresses()
+
+    def run_now(self, address: str | None = None) -> None:
+        """Request a run into one destination or all, unless it is running. Raises CallerError."""
+        self._requested.update(self._chosen(address))
         self._scheduler.wake()
 
-    def verify_now(self) -> None:
-        """Start to verify the scheduled folder, which delays runs. Raises NotAllowedHere."""
-        if self.record.schedule is None:
-            raise NotAllowedHere("No backup folder is set.")
-        if self.is_running and not self._is_verifying:
+    async def save_requests(self) -> None:
+        """Have the requested runs start again if the node restarts before they end."""
+        for address in list(self._requested):
+            await self._note(partial(self._with_request, address))
+
+    def _with_request(self, address: str, record: BackupRecord) -> BackupRecord:
+        return record.changed(address, is_requested=address in self._requested)
+
+    def verify_now(self, address: str | None = None) -> None:
+        """Request a verification of one destination or all. Raises CallerError."""
+        chosen = self._chosen(address)
+        if any(each in self._requested or self.state_of(each) == "running" for each in chosen):
             raise NotAllowedHere("A backup is running. Verify it when it has finished.")
-        if not self._is_verifying:
-            self._is_verifying, self.verification, self.progress = True, None, Progress("verify")
-            self._scheduler.wake()
+        self._to_verify.update(chosen)
+        self._scheduler.wake()
+
+    # --- the scheduler
 
     async def run_schedule(self) -> None:
         """Run the backups that are due, until cancelled."""
-        async with self._exclusive:
-            await asyncio.to_thread(self._remove_snapshot)  # left by a crash
+        async with self._exclusive:  # a crash leaves the snapshot
+            await asyncio.to_thread(discard_snapshot, self._host, self._node.config.metadata_dir)
         await self._scheduler.run()
 
+    def _waiting(self, now_ms: int | None) -> Iterator[str]:
+        """Yield the destinations that have a run or a verification to do."""
+        for each in self.record.destinations:
+            is_asked = each.address in self._requested | self._to_verify
+            is_new_policy = each.is_retention_pending and each.failure is None
+            if is_asked or is_new_policy or (now_ms is not None and each.is_due(now_ms)):
+                yield each.address
+
     async def _next_job(self, now_ms: int | None) -> Job | float:
-        if not self._is_verifying:
-            await self._notice_damage()
-            await self._notice_returned_disk()
-        if self.record.schedule is None:
-            self._is_verifying, self.progress = False, None
+        self._activity = None
+        if self._exclusive.locked():
             return POLL_SECONDS
-        path = self.record.schedule.folder
-        if self._is_verifying:
-            work, finish = partial(self._verify, path), partial(self._end_verification, path)
-            return Job("Backup verification", work, finish, progress=self._progress_text)
-        is_due = self._is_requested or (now_ms is not None and self.record.is_due(now_ms))
-        if not is_due or self._exclusive.locked():
-            return POLL_SECONDS
-        self._is_requested, self.progress = False, Progress("snapshot")
-        work, finish = partial(self._back_up, path), partial(self._end_backup, path)
-        return Job("Backup", work, finish, progress=self._progress_text)
+        await self._heal()
+        for each in self.record.destinations:
+            await self._look_at_folder(each.address)
+        address = min(
+            self._waiting(now_ms), key=lambda each: self._started_us.get(each, -1), default=None
+        )
+        if address in self._to_verify:
+            return self._verification_job(address, sample=False)
+        if address is not None:
+            self._begin(address, "snapshot")
+            work, finish = partial(self._back_up, address), partial(self._end_backup, address)
+            return Job("Backup", work, finish, progress=self._progress_text, sample=self._share)
+        for each in self.record.destinations:
+            if now_ms is not None and each.is_sample_due(now_ms):
+                return self._verification_job(each.address, sample=True)
+        return POLL_SECONDS
 
-    async def _notice_returned_disk(self) -> None:
-        """After a failure, request a run as soon as a missing folder is there again."""
-        schedule = self.record.schedule
-        if schedule is None or self.record.failure is None:
-            self._was_missing = False
+    async def _heal(self) -> None:
+        """Take the blocks that a single node has lost from its backups."""
+        node = self._node
+        if not (self.record.destinations and node.layout.single_node):
             return
-        is_there = await asyncio.to_thread(self._host.files.exists, f"{schedule.folder}/{INDEX}")
-        self._is_requested |= is_there and self._was_missing
-        self._was_missing = not is_there
+        if not node.workers.resync.not_found:
+            return
+        await _import("healing")
+        from garage_lite.services.backup.healing import Healer
 
-    async def _notice_damage(self) -> None:
-        """Count damage that the command `backup verify` has noted in the folder as a failed run."""
-        before = self.record
-        if before.schedule is None or before.failure is not None or self._exclusive.locked():
+        self._healer = self._healer or Healer(self._host, node)
+        async with self._exclusive:
+            await self._healer.step([self._location(each) for each in self.record.destinations])
+
+    def _begin(self, address: str, phase: str) -> None:
+        now_us = self._started_us[address] = self._host.clock.monotonic_us()
+        self._activity = _Activity(address, phase != "verify", now_us, Progress(phase))
+
+    def _end(self) -> None:
+        self._activity = None
+        if self._requested or self._to_verify:
+            self._scheduler.wake()
+
+    def _share(self) -> None:
+        """End the turn of a long run if another destination is waiting."""
+        if (activity := self._activity) is None:
             return
-        folder = Folder(self._host.files, before.schedule.folder)
-        if await asyncio.to_thread(lambda: folder.damage_found):
+        turn_s = TURN_SECONDS[min(self._yields[activity.address], len(TURN_SECONDS) - 1)]
+        if self._host.clock.monotonic_us() - activity.started_us > turn_s * 10**6:
+            waiting = self._waiting(self._node.workers.runner.trusted_now_ms())
+            if any(each != activity.address for each in waiting):
+                self._yield_turn(activity.address)
+
+    def _yield_turn(self, address: str) -> None:
+        """Stop the run into this destination, if there is one, so that it starts again later."""
+        activity, job = self._activity, self._scheduler.job
+        if activity is not None and job is not None and self.state_of(address) == "running":
+            activity.has_yielded = True
+            job.cancel()
+
+    async def _look_at_folder(self, address: str) -> None:
+        """Count damage that the command `backup verify` has noted as a failed run. After a failure,
+        request a run as soon as a missing folder is there again."""
+        before = self.record.find(address)
+        if before is None or not before.is_folder or address in self._to_verify:
+            return
+        folder = await self._open(Location(address))
+        if before.failure is not None:
+            if not await folder.is_folder_there():
+                self._present.discard(address)
+            elif address not in self._present and self.record.find(address) is not None:
+                self._present.add(address)
+                self._requested.add(address)
+            return
+        self._present.add(address)
+        if await folder.is_folder_damaged() and not self._exclusive.locked():
             failure = FailedRun(self._host.clock.now_ms(), _DAMAGE_NOTED)
             await self._note(
-                lambda record: record.failed(folder.path, failure) if record is before else record
+                lambda now: now.failed(address, failure) if now.find(address) == before else now
             )
 
     def _report(self, progress: Progress) -> None:
-        self.progress = progress
+        if self._activity is not None:
+            self._activity.progress = progress
 
     def _progress_text(self) -> str:
         return f"{found.done}/{found.total}" if (found := self.progress) and found.total else ""
 
-    async def _note_failure(self, path: str, message: str) -> None:
-        failure = FailedRun(self._host.clock.now_ms(), message[:_MESSAGE_CHARS_MAX])
-        await self._note(lambda record: record.failed(path, failure))
+    # --- the jobs
 
-    async def _verify(self, path: str) -> None:
-        """Damage counts as a failed run, so that it is alerted and a run soon repairs it."""
-        found = await verify(self._host, path, self._report)
-        if found.damage.count:
-            then = "The next backup repairs it." if found.is_noted else "Check its disk."
-            message = f"The backup is damaged (files affected: {found.damage.count}). {then}"
-            await self._note_failure(path, message)
-            raise BackupFailed(message)
-        if found.problems:
-            raise BackupFailed(f"The backup is incomplete. {found.problems[0]}.")
+    def _verification_job(self, address: str, *, sample: bool) -> Job:
+        async def work() -> None:
+            destination = await self._open(await self.location(address))
+            found = await destination.verify(self._report, sample=sample)
+            if found is not None and found.is_damage:  # it is alerted, and a run soon repairs it
+                await self._note_failure(address, found.message)
+            if found is not None:
+                raise BackupFailed(found.message)
 
-    async def _end_verification(self, path: str, state: JobState, error: str | None) -> None:
-        if error is not None:
-            log.error("The verification of %s failed: %s", path, error)
-        if state is not JobState.CANCELED:
-            self.verification = Verification(self._host.clock.now_ms(), error)
-        self._is_verifying, self.progress = False, None
+        async def finish(state: JobState, error: str | None) -> None:
+            if error is not None:
+                log.error("The verification of %s failed: %s", address, error)
+            if state is not JobState.CANCELED:
+                message = error and error[:_MESSAGE_CHARS_MAX]
+                result = Verification(self._host.clock.now_ms(), message, sample)
+                await self._note_fields(address, verification=result)
+            if not sample:
+                self._to_verify.discard(address)
+            self._end()
 
-    async def _end_backup(self, path: str, _: JobState, error: str | None) -> None:
-        if error is not None:
-            log.error("The backup into %s failed: %s", path, error)
-            await self._note_failure(path, error)
-        self.progress = None
-        await self._notice_returned_disk()
+        self._begin(address, "verify")
+        return Job("Backup verification", work, finish, progress=self._progress_text)
 
-    async def _back_up(self, path: str) -> None:
-        folder = Folder(self._host.files, path)
-        with folder.explaining_errors():
-            index = await asyncio.to_thread(folder.read_index)
-        if index is None:
-            raise BackupFailed(
-                f"The backup folder {path} is missing or empty. Connect and mount its disk."
-                " For a new disk, set the schedule again."
-            )
-        async with self.source() as source:
-            created = await create(self._host, source, path, self._report)
-        if not created.generation.is_complete:
+    async def _back_up(self, address: str) -> None:
+        destination = await self._open(await self.location(address))
+        await destination.check_present()
+        if (schedule := self._scheduled(address)).is_retention_pending:
+            # First, because this frees space on a destination that is full.
+            root = await destination.set_retention(schedule.retention)
+            await self._note(partial(_with_root, address, root))
+        root, copied_bytes = await destination.back_up(self.source(), self._report)
+        await self._note(partial(_with_root, address, root))
+        if found := root.generations[0].problems:
             # The message is shortened, so the advice goes before the names of the objects.
-            found = created.generation.problems
             problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
             raise BackupFailed(f"The backup is incomplete. {problems}")
-        if self.verification is not None and self.verification.error is not None:
-            self.verification = None  # it describes the folder before this run
-        log.info("Backed up into %s; %d bytes were copied", path, created.copied_bytes)
+        if schedule.verification is not None and schedule.verification.error is not None:
+            await self._note_fields(address, verification=None)  # it describes an earlier state
+        log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
+
+    async def _end_backup(self, address: str, state: JobState, error: str | None) -> None:
+        if error is not None:
+            log.error("The backup into %s failed: %s", address, error)
+            await self._note_failure(address, error)
+        has_yielded = self._activity is not None and self._activity.has_yielded
+        if state is JobState.CANCELED and has_yielded and self.record.find(address) is not None:
+            self._yields[address] += 1
+            self._requested.add(address)
+        else:
+            self._yields.pop(address, None)
+            self._requested.discard(address)
+            await self._note(partial(self._with_request, address))
+        self._present.add(address)
+        if error is not None:
+            await self._look_at_folder(address)
+        self._end()
+
+
+def _with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
+    """Record what a destination keeps, unless the owner has chosen something else meanwhile."""
+    record, found = record.changed(address, generations=len(root.generations)), record.find(address)
+    if found is None or (found.is_retention_pending and found.retention != root.retention):
+        return record
+    return record.changed(address, retention=tuple(root.retention), is_retention_pending=False)
+
+
+@contextlib.asynccontextmanager
+async def _checking(address: str) -> AsyncIterator[None]:
+    """Report the failures of a destination to the caller of an operation, and in time."""
+    try:
+        async with asyncio.timeout(None if address.startswith("/") else CHECK_SECONDS):
+            yield
+    except TimeoutError as error:
+        raise InvalidArgument(f"{address} does not respond.") from error
+    except BackupFailed as error:
+        is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
+        raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error

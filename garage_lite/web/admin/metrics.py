@@ -341,18 +341,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         page.gauge(f"garage_lite_{name}", info, value)
     _parity(page, status)
     _losses(page, context)
-    backups = BackupRecord() if context.backups is None else context.backups.record
-    page.gauge(
-        "garage_lite_backup_last_success_timestamp_seconds",
-        "Time of the last complete backup, or 0 if there is none",
-        backups.last_good.made_ms // 1000 if backups.last_good else 0,
-    )
-    is_late = backups.failure is not None or backups.is_overdue(context.clock.now_ms())
-    page.gauge(
-        "garage_lite_backup_failing",
-        "Whether the scheduled backup failed or is overdue",
-        int(is_late),
-    )
+    _backups(page, context)
     _mirrors(page, context)
     _budgets(page, context)
     page.gauges(
@@ -405,6 +394,37 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
             for share, of in shares.items()
         ]
         page.gauges(f"garage_lite_{name}", info, samples)
+
+
+def _backups(page: Exposition, context: AdminContext) -> None:
+    record = BackupRecord() if context.backups is None else context.backups.record
+    now_ms, good = context.clock.now_ms(), record.last_good
+    times: list[Sample] = []
+    failing: list[Sample] = []
+    for each in record.destinations:
+        labels = {"destination": each.address}
+        times.append((labels, (each.good_ms or 0) // 1000))
+        failing.append((labels, int(each.failure is not None or each.is_overdue(now_ms))))
+    page.gauge(
+        "garage_lite_backup_last_success_timestamp_seconds",
+        "Time of the last complete backup, or 0 if there is none",
+        good.made_ms // 1000 if good else 0,
+    )
+    page.gauge(
+        "garage_lite_backup_failing",
+        "Whether a scheduled backup failed or is overdue",
+        int(any(value for _, value in failing)),
+    )
+    page.gauges(
+        "garage_lite_backup_destination_last_success_timestamp_seconds",
+        "Time of the last complete backup in each scheduled destination, or 0",
+        times,
+    )
+    page.gauges(
+        "garage_lite_backup_destination_failing",
+        "Whether the backup in each scheduled destination failed or is overdue",
+        failing,
+    )
 
 
 def _mirrors(page: Exposition, context: AdminContext) -> None:

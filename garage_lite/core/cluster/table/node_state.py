@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 from garage_lite.core.disk.replica import Replica
@@ -32,7 +33,14 @@ class NodeState:
         `control` lets it use the owner's reserve of a full disk. So may the first few values of
         each name that find no other room, which lets a node start and the owner change a setting.
         """
-        changes, now_ms = [Update(state_row(name), value or b"")], self._clock.now_ms()
+        await self.set_together({name: value}, control=control)
+
+    async def set_together(
+        self, values: Mapping[str, bytes | None], *, control: bool = False
+    ) -> None:
+        """Like `set`, but store several values atomically."""
+        changes = [Update(state_row(name), value or b"") for name, value in values.items()]
+        name, now_ms = min(values), self._clock.now_ms()
         try:
             await self._replica.apply(changes, now_ms, None, deletes_only=True)
         except DiskFull:

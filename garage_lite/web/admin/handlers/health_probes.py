@@ -9,7 +9,6 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
-from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
     LOSES_COPIES,
@@ -74,7 +73,6 @@ async def observe(context: AdminContext) -> Observations:
     metadata = context.metadata.status()
     if metadata.disk_full:
         disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
-    backups = BackupRecord() if context.backups is None else context.backups.record
     recovery = tracker.last_recovery
     queues, dropped = context.storage.events.summary()
     return Observations(
@@ -100,9 +98,8 @@ async def observe(context: AdminContext) -> Observations:
         is_fetching=any(missing),
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
-        backup_error=backups.failure.message if backups.failure else None,
+        backups=() if context.backups is None else context.backups.observations(),
         https_errors=() if context.domain is None else context.domain.problems(),
-        overdue_backup=backups.overdue_folder(context.clock.now_ms()),
         mirrors_behind=tuple(context.mirrors_behind()),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,

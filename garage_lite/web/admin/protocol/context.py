@@ -13,7 +13,8 @@ from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.backups import BackupRecord
+from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
+from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -100,9 +101,27 @@ class Backups(Protocol):
     @property
     def refusal(self) -> str | None: ...
 
-    async def set_schedule(self, path: str, interval_s: int, force: bool) -> None: ...
+    def observations(self) -> tuple[BackupObservation, ...]: ...
 
-    async def clear_schedule(self) -> None: ...
+    async def set_schedule(
+        self,
+        address: str,
+        interval_s: int | None = None,
+        force: bool = False,
+        options: ScheduleOptions = ...,
+    ) -> bool: ...
+
+    async def clear_schedule(self, address: str | None = None) -> None: ...
+
+    def new_passphrase(self) -> str: ...
+
+    def passphrase_of(self, address: str) -> str | None: ...
+
+    async def confirm_passphrase(self, address: str, typed: str) -> None: ...
+
+    async def location(self, address: str) -> Any:
+        """Return the `Location` of a scheduled destination."""
+        ...
 
 
 class Domain(Protocol):

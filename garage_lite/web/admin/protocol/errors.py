@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from garage_lite.core import errors as core
+from garage_lite.core.health.backups import PassphraseRequired
 from garage_lite.core.text.coded import CodedText
 
 STATUS: Final[dict[str, int]] = {
@@ -30,6 +31,7 @@ STATUS: Final[dict[str, int]] = {
     "NoSuchWorker": 404,
     "NotImplemented": 501,
     "OperationAborted": 409,
+    "PassphraseRequired": 400,
     "ServiceUnavailable": 503,
     "TooManyRequests": 429,
 }
@@ -49,6 +51,7 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
     core.KeyAlreadyExists: "KeyAlreadyExists",
     core.OperationAborted: "OperationAborted",
     core.NotImplementedHere: "NotImplemented",
+    PassphraseRequired: "PassphraseRequired",
     core.CallerError: "InvalidRequest",
     core.Unavailable: "ServiceUnavailable",
 }

@@ -11,7 +11,9 @@ import { Notice } from "./status.js";
 
 function topic({ kind, detail }) {
   if (kind === "data_recovered" && detail?.backup) return "data_healed";
-  return detail?.wentBack ? "clock_went_back" : kind;
+  if (detail?.wentBack) return "clock_went_back";
+  if (detail?.turnedOff) return "backup_off";
+  return detail?.destination && ["backup_failed", "backup_overdue"].includes(kind) ? `${kind}_at` : kind;
 }
 
 const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], new_address: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings"], check_clock: ["settings"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings"], save_cluster_key: ["settings"], import_cluster_key: ["settings"] };

@@ -1,0 +1,147 @@
+"""Turns a command's input into a backup's location: its address, credentials and passphrase."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.terminal import print_warning
+from garage_lite.cli.shell.times import parse_time
+from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
+from garage_lite.core.text.normalize import printable, trim
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location, is_remote, normal_address
+from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
+from garage_lite.units import parse_count
+
+PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
+KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")
+
+
+def absolute_path(path: str) -> str:
+    if not path:
+        raise CommandFailed("A path must not be empty.")
+    return os.path.abspath(os.path.expanduser(_valid_text(path, f"The path {path!r}")))
+
+
+def _valid_text(text: str, what: str) -> str:
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise CommandFailed(f"{what} is not valid UTF-8.") from None
+    return text
+
+
+def address_of(text: str) -> str:
+    """Return the address of a destination. Anything but a URL or `friend:NAME` is a folder."""
+    if is_remote(text):
+        return normal_address(_valid_text(text, "The address"))
+    return absolute_path(text)
+
+
+def time_ms(text: str | None) -> int | None:
+    """Parse the value of --to."""
+    if text is None:
+        return None
+    moment = parsed(lambda each: parse_time(each, datetime.now(UTC)), text, "--to: ")
+    return (moment - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)
+
+
+def given_credentials(context: Context, address: str) -> tuple[str, str] | None:
+    """Return the access key in the environment, if there is one and `address` is an S3 address."""
+    key, secret = (trim(context.environ.get(name, "")) for name in KEY_VARIABLES)
+    if not address.startswith("http") or not (key or secret):
+        return None
+    if not (key and secret):
+        raise CommandFailed(f"Set both {' and '.join(KEY_VARIABLES)}.")
+    return _valid_text(key, KEY_VARIABLES[0]), _valid_text(secret, KEY_VARIABLES[1])
+
+
+def given_retention(context: Context) -> dict[str, int]:
+    """Return the numbers of the --keep options that are given."""
+    texts = {name: context.values[f"keep_{name}"] for name in RETENTION_FIELDS}
+    return {
+        name: parsed(parse_count, text, f"--keep-{name}: ")
+        for name, text in texts.items()
+        if text is not None
+    }
+
+
+def given_passphrase(context: Context) -> str | None:
+    text = context.environ.get(PASSPHRASE_VARIABLE)
+    return normal_passphrase(_valid_text(text, PASSPHRASE_VARIABLE)) if text else None
+
+
+def ask_passphrase(address: str) -> str:
+    """Prompt for the passphrase of an encrypted backup. Raises CommandFailed without a terminal."""
+    if not sys.stdin.isatty():
+        raise CommandFailed(
+            f"The backup in {address} is encrypted. Set {PASSPHRASE_VARIABLE} to its passphrase."
+        )
+    try:
+        text = getpass.getpass(printable(f"Passphrase of {address}: "))
+    except (EOFError, UnicodeError):
+        text = ""
+    if not text:
+        raise CommandFailed("No passphrase was given.")
+    return normal_passphrase(_valid_text(text, "The passphrase"))
+
+
+def show_passphrase(passphrase: str) -> None:
+    print(f"The passphrase of this backup is:\n\n    {passphrase}\n")
+    print("Write it down and keep it away from this machine. It is not shown again, and")
+    print("nothing can be restored without it.", flush=True)
+
+
+async def location_of(
+    context: Context, host: Host, text: str, *, encrypt: bool = False, may_be_new: bool = False
+) -> Location:
+    """Return a location with all that is needed to open it. Raises CommandFailed, GarageLiteError.
+
+    It prompts only for a backup that is encrypted. With `may_be_new`, it generates and shows the
+    passphrase of an encrypted backup that does not exist yet, unless the environment has one.
+    """
+    address = address_of(text)
+    if address.startswith(FRIEND_PREFIX):
+        raise CommandFailed(
+            "Only the node can reach a friend's box. Use `garage-lite backup schedule`, `run`,"
+            " `list` and `verify`, or the console."
+        )
+    credentials = given_credentials(context, address)
+    if address.startswith("http") and credentials is None:
+        raise CommandFailed(f"Set {' and '.join(KEY_VARIABLES)} to an access key for {address}.")
+    location = Location(
+        address,
+        passphrase=given_passphrase(context),
+        encrypt=encrypt or not address.startswith("/"),
+        credentials=credentials,
+    )
+    if (is_encrypted := await _is_encrypted(host, location)) is None:
+        if may_be_new and location.encrypt and location.passphrase is None:
+            passphrase = new_passphrase(host.entropy.token)
+            show_passphrase(passphrase)
+            location = replace(location, passphrase=passphrase)
+    elif is_encrypted:
+        passphrase = location.passphrase or ask_passphrase(address)
+        location = replace(location, passphrase=passphrase, encrypt=True)
+    elif location.passphrase is not None and not location.encrypt:
+        print_warning(
+            f"{PASSPHRASE_VARIABLE} is set, but the backup in {address} is not encrypted."
+        )
+    return location
+
+
+async def _is_encrypted(host: Host, location: Location) -> bool | None:
+    """Return None if there is no backup."""
+    from garage_lite.services.backup.opening import NoBackup, describe
+
+    try:
+        return (await describe(host, replace(location, passphrase=None))).is_encrypted
+    except NoBackup:
+        return None

@@ -1,0 +1,81 @@
+"""What the `backup` commands print: progress, and the generations of a backup."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final
+
+from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.terminal import is_terminal
+from garage_lite.core.health.backups import Progress
+from garage_lite.services.backup.host import Host
+from garage_lite.units import format_size
+
+LOG_SECONDS: Final = 10
+"""Interval of the progress lines when stderr is not a terminal."""
+_PHASES: Final = {
+    "snapshot": "Taking and checking a snapshot",
+    "metadata": "Copying metadata",
+    "blocks": "Copying blocks",
+    "cleanup": "Removing what is no longer needed",
+    "verify": "Checking the backup",
+    "restore": "Restoring",
+}
+
+
+def progress_text(progress: Progress) -> str:
+    text = _PHASES.get(progress.phase, progress.phase)
+    if not progress.total:
+        return text
+    percent = 100 * progress.done // progress.total
+    return f"{text}: {percent}% ({progress.done} of {progress.total}, {format_size(progress.size)})"
+
+
+@contextlib.contextmanager
+def showing_progress(host: Host) -> Iterator[Callable[[Progress], None]]:
+    """Update one line on a terminal. Elsewhere, print a line for each phase, for each tenth of it,
+    and every so often."""
+    line, on_terminal = ProgressLine(), is_terminal(sys.stderr)
+    shown, due_us = ("", 0), 0
+
+    def report(progress: Progress) -> None:
+        nonlocal shown, due_us
+        now_us = host.clock.monotonic_us()
+        step = progress.phase, 10 * progress.done // max(1, progress.total)
+        if step == shown and now_us < due_us:
+            return
+        shown, due_us = step, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
+        if on_terminal:
+            line.show(progress_text(progress))
+        else:
+            print(progress_text(progress), file=sys.stderr, flush=True)
+
+    try:
+        yield report
+    finally:
+        line.clear()
+
+
+def retention_text(retention: Mapping[str, int]) -> str:
+    periods = [f"{count} {name}" for name, count in retention.items() if count and name != "last"]
+    last = "the last one" if retention["last"] == 1 else f"the last {retention['last']}"
+    return ", ".join([last, *periods])
+
+
+def print_generations(found: Mapping[str, Any]) -> None:
+    """Print a result of ListBackupGenerations. Each time selects its generation with --to."""
+    rows: list[Row] = [("Time", "Made by", "Buckets", "Objects", "Size", "State")]
+    for each in found["generations"]:
+        maker = each["hostname"] + (f" ({each['nodes']} nodes)" if each["nodes"] > 1 else "")
+        totals = str(each["buckets"]), str(each["objects"]), format_size(each["objectBytes"])
+        state = "complete" if each["isComplete"] else "incomplete"
+        rows.append((format_time(each["madeAt"]), maker, *totals, state))
+    if found["generations"]:
+        print_table(rows)
+    else:
+        print("No run into this destination has finished yet.")
+    encrypted = "encrypted" if found["isEncrypted"] else "not encrypted"
+    print(f"\nThe backup is {encrypted}. Generations kept: {retention_text(found['retention'])}.")

@@ -1,0 +1,236 @@
+"""The `backup` commands for the schedule, which belongs to the node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from garage_lite.cli.local.backup_location import (
+    address_of,
+    ask_passphrase,
+    given_credentials,
+    given_passphrase,
+    given_retention,
+    show_passphrase,
+)
+from garage_lite.cli.local.backup_output import (
+    print_generations,
+    progress_text,
+    retention_text,
+    showing_progress,
+)
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.core.health.backups import Progress
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.text.plurals import format_count
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.passphrase import new_passphrase
+from garage_lite.units import format_size, parse_duration_ms
+
+Json = dict[str, Any]
+_INTERVALS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d"}
+
+
+async def schedule(context: Context, api: Api) -> None:
+    values = context.values
+    address = None if values["dest"] is None else address_of(values["dest"])
+    settings = {
+        "add": values["add"] or None,
+        "encrypt": values["encrypt"] or None,
+        "retention": given_retention(context) or None,
+        "bandwidth": values["bandwidth"],
+    }
+    settings = {name: value for name, value in settings.items() if value is not None}
+    if (settings or values["every"]) if values["off"] else address is None:
+        raise CommandFailed("Specify the backup folder, or pass only --off.")
+    if values["off"] or address is None:
+        return await _turn_off(api, address)
+    is_only_folder = address.startswith("/") and not settings
+    every = values["every"] or ("1d" if is_only_folder else None)
+    request = {"destination": address, "force": values["force"], **settings}
+    if every is not None:
+        duration = _INTERVALS.get(every.lower(), every)
+        request["intervalSeconds"] = parsed(parse_duration_ms, duration, "--every: ") // 1000
+    found = await set_destination(context, api, request)
+    interval = _interval(found["intervalSeconds"])
+    print(printable(f"The node backs itself up into {found['destination']} every {interval}."))
+    print("`garage-lite backup status` shows the progress.")
+
+
+async def _turn_off(api: Api, address: str | None) -> None:
+    await api.call("SetBackupSchedule", {"remove": True, "destination": address}, named=False)
+    if address is None:
+        print("Scheduled backups are off. The folder keeps its last backup.")
+    else:
+        print(printable(f"Backups into {address} are off. It keeps its generations."))
+
+
+async def set_destination(context: Context, api: Api, request: Json) -> Json:
+    """Call SetBackupSchedule with the secrets that it needs, and return the destination's status.
+
+    This prompts for the passphrase of an existing backup, and shows that of a new one.
+    """
+    address, request = request["destination"], dict(request)
+    if credentials := given_credentials(context, address):
+        request["accessKeyId"], request["secretAccessKey"] = credentials
+    generated = new_passphrase(Host().entropy.token)
+    if passphrase := given_passphrase(context):
+        request["passphrase"] = passphrase
+    elif request.get("encrypt") or not address.startswith("/"):
+        request["generatedPassphrase"] = generated
+    if address.startswith("/") and "intervalSeconds" in request:
+        request["folder"] = request.pop("destination")  # which an older node understands too
+    try:
+        found = await api.call("SetBackupSchedule", request, named=False)
+    except CommandFailed as error:
+        if passphrase or getattr(error.__cause__, "code", None) != "PassphraseRequired":
+            raise
+        request["passphrase"] = ask_passphrase(address)
+        found = await api.call("SetBackupSchedule", request, named=False)
+    if found.get("usedGeneratedPassphrase"):
+        show_passphrase(generated)
+        print(printable(f"Then type it back with: garage-lite backup confirm {address}") + "\n")
+    return _of(found, address) or {**found["schedule"], "destination": address}
+
+
+def _of(status: Json, address: str | None) -> Json | None:
+    known = status.get("destinations", ())
+    return next((each for each in known if each["destination"] == address), None)
+
+
+async def confirm(context: Context, api: Api) -> None:
+    address = address_of(context.values["dest"])
+    typed = given_passphrase(context) or ask_passphrase(address)
+    request = {"destination": address, "passphrase": typed}
+    await api.call("ConfirmBackupPassphrase", request, named=False)
+    print("The passphrase is correct.")
+
+
+def _interval(seconds: int) -> str:
+    for unit, name in ((86_400, "d"), (3600, "h"), (60, "min")):
+        if seconds % unit == 0:
+            return f"{seconds // unit} {name}"
+    return f"{seconds} s"
+
+
+async def run_now(context: Context, api: Api) -> int:
+    """Start the scheduled backups, or one of them, wait for them, and print the status."""
+    text = context.values["dest"]
+    address = None if text is None else address_of(text)
+    found = await _start_and_wait(api, "StartBackup", address)
+    _print_status(found)
+    return _exit_code(_of(found, address) or found)
+
+
+async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json:
+    def is_running(status: Json) -> bool:
+        if address is None:
+            return bool(status["isRunning"])
+        return (own := _of(status, address)) is not None and own["state"] != "idle"
+
+    def show(report: Callable[[Progress], None], status: Json) -> None:
+        if progress := (_of(status, address) or status)["progress"]:
+            report(_progress_of(progress))
+
+    request = None if address is None else {"destination": address}
+    first: Json = await api.call(operation, request, named=False)
+    with showing_progress(Host()) as report:
+        return await follow(
+            first,
+            is_running,
+            lambda _: api.call("GetBackupStatus"),
+            lambda status: show(report, status),
+            pause=0.25,
+        )
+
+
+async def verify_on_node(context: Context, api: Api) -> None:
+    """Verify a destination that only the node can reach."""
+    address = address_of(context.values["dest"])
+    found = _of(await _start_and_wait(api, "VerifyBackup", address), address)
+    result = found and found["lastVerification"]
+    if not result or result["isSample"]:
+        raise CommandFailed("The verification was canceled.")
+    if result["error"] is not None:
+        raise CommandFailed(result["error"])
+    print("Every file of the backup is intact.")
+
+
+async def list_on_node(context: Context, api: Api) -> None:
+    request = {"destination": address_of(context.values["dest"])}
+    print_generations(await api.call("ListBackupGenerations", request, named=False))
+
+
+def _progress_of(shown: Json) -> Progress:
+    return Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
+
+
+async def status(context: Context, api: Api) -> int:
+    found = await api.call("GetBackupStatus")
+    _print_status(found)
+    return _exit_code(found)
+
+
+def _exit_code(status: Json) -> int:
+    """Return 1 if the last scheduled backup failed or the next is overdue."""
+    return int(status["lastError"] is not None or status["isOverdue"])
+
+
+def _print_status(found: Json) -> None:
+    """Print a block of lines for each destination."""
+    destinations, planned = found.get("destinations", ()), found["schedule"]
+    if len(destinations) > 1:
+        blocks = [
+            [*_state_rows(each, each, each["destination"]), *_setting_rows(each)]
+            for each in destinations
+        ]
+    else:
+        blocks = [_state_rows(found, planned, planned and planned["folder"])]
+        blocks[0] += [row for each in destinations for row in _setting_rows(each)]
+    if found["unavailableReason"] is not None:
+        blocks[-1].append(("Unavailable:", found["unavailableReason"]))
+    for number, rows in enumerate(blocks):
+        if number:
+            print()
+        print_table(rows)
+
+
+def _state_rows(state: Json, planned: Json | None, address: str | None) -> list[Row]:
+    """`state` is the whole status, or that of one destination."""
+    good, error, progress = state["lastGood"], state["lastError"], state["progress"]
+    rows: list[Row] = [("Schedule:", "none"), ("Last good backup:", "none")]
+    if planned is not None:
+        rows[0] = ("Schedule:", f"every {_interval(planned['intervalSeconds'])} into {address}")
+    if good is not None:
+        totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
+        place = good.get("folder", address)
+        rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {place} ({totals})")
+    if progress or state.get("isRunning"):
+        rows.append(("Running:", progress_text(_progress_of(progress)) if progress else "yes"))
+    elif state.get("state") == "waiting":
+        rows.append(("Waiting:", "for its turn"))
+    if error is not None:
+        rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
+    if state["isOverdue"]:
+        rows.append(("Overdue:", "yes"))
+    return rows
+
+
+def _setting_rows(destination: Json) -> list[Row]:
+    keeps = retention_text(destination["retention"])
+    if destination["suggestsHistory"]:
+        keeps += " (to keep more, see `garage-lite backup schedule --help`)"
+    rows: list[Row] = [("Keeps:", keeps)]
+    if not destination["isPassphraseConfirmed"]:
+        rows.append(("Encrypted:", "yes; confirm its passphrase with `garage-lite backup confirm`"))
+    elif destination["isEncrypted"]:
+        rows.append(("Encrypted:", "yes"))
+    if destination["bandwidth"]:
+        rows.append(("Bandwidth:", destination["bandwidth"]))
+    if checked := destination["lastVerification"]:
+        label = "Last sample:" if checked["isSample"] else "Last verified:"
+        rows.append((label, f"{format_time(checked['at'])}: {checked['error'] or 'intact'}"))
+    return rows

@@ -1,0 +1,36 @@
+"""Describes the generations of a backup, for `backup list` and the Admin API. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from garage_lite.services.backup.opening import Description
+from garage_lite.services.backup.repository.backend import WrongPassphrase
+from garage_lite.web.admin.protocol.fields import format_date
+
+
+def generations_json(found: Description) -> dict[str, Any]:
+    """Return the result of ListBackupGenerations. Raises WrongPassphrase."""
+    if found.root is None:
+        raise WrongPassphrase(
+            f"The backup in {found.address} is encrypted, and its passphrase is needed."
+        )
+    return {
+        "destination": found.address,
+        "isEncrypted": found.is_encrypted,
+        "retention": found.root.retention._asdict(),
+        "generations": [
+            {
+                "madeAt": format_date(each.summary.made_ms),
+                "hostname": each.summary.hostname,
+                "nodes": max(1, len(each.members)),
+                "buckets": each.summary.buckets,
+                "objects": each.summary.objects,
+                "objectBytes": each.summary.object_bytes,
+                "bytes": each.size,
+                "isComplete": each.is_complete,
+                "problems": each.problems,
+            }
+            for each in found.root.generations
+        ],
+    }
