@@ -20,6 +20,7 @@ from collections.abc import (
     Collection,
     Coroutine,
     Iterable,
+    Iterator,
     Sequence,
 )
 from dataclasses import dataclass
@@ -87,6 +88,9 @@ class Blob:
         if self._content is None and self.stored is not None:
             return plain_content(BlockHash(self.name), self.stored)
         return self._content
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter((self.name, self.stored, self.content))
 
 
 class Range(NamedTuple):
