@@ -180,15 +180,18 @@ class Filling:
         await self._need_from("external")
         async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
             async for batch in batches:
-                contents = {blob.name: blob.content for blob in batch}
-                async for users in self._users_of(list(contents)):
-                    rows = []
+                found = {blob.name: blob for blob in batch}
+                async for users in self._users_of(list(found)):
+                    rows, size = [], 0
                     for name, key in users:
-                        if (content := contents[name]) is not None:
-                            rows.append((key, content))
-                        else:
+                        if (content := found[name].content) is None:
                             self.missing_values += 1
                             self.first_missing = self.first_missing or name
+                            continue
+                        rows.append((key, content))
+                        if (size := size + len(content)) >= TRANSACTION_BYTES_MAX:
+                            await self._commit(store, derived.complete(rows)[0])
+                            rows, size = [], 0
                     await self._commit(store, derived.complete(rows)[0])
                 self._progress()
 
@@ -298,7 +301,7 @@ class Filling:
     async def _good_blocks(self) -> AsyncGenerator[list[tuple[BlockHash, StoredBlock]], None]:
         async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
             async for batch in batches:
-                good = [(BlockHash(name), stored) for name, stored, _ in batch if stored]
+                good = [(BlockHash(blob.name), blob.stored) for blob in batch if blob.stored]
                 if len(good) < len(batch):
                     self.missing_blocks += len(batch) - len(good)
                     bad = next(blob.name for blob in batch if not blob.stored)

@@ -98,8 +98,8 @@ class Healer:
         await repository.blobs.need(blocks)
         async with contextlib.aclosing(needed_blobs(repository)) as batches:
             async for batch in batches:
-                for name, stored, _ in batch:
-                    block = BlockHash(name)
+                for blob in batch:
+                    block, stored = BlockHash(blob.name), blob.stored
                     async with store.locks.hold(block):
                         if stored is None or not is_missing(store, block):
                             continue

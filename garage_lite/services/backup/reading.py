@@ -10,14 +10,10 @@ from garage_lite.services.backup.repository.blobs import Blob
 
 
 async def needed_blobs(repository: Repository) -> AsyncGenerator[list[Blob], None]:
-    """Yield every needed blob once, in batches. Raises BackupFailed.
-
-    A blob without a good copy has neither form. A block that is still in a file of format 1 has
-    only its stored form.
-    """
+    """Yield every needed blob once, in batches, even without a good copy. Raises BackupFailed."""
 
     async def from_file(name: bytes) -> Blob:
-        return Blob(name, await repository.read_block(BlockHash(name)), None)
+        return Blob(name, await repository.read_block(BlockHash(name)))
 
     async with repository.blobs.read_needed() as batches:
         async for batch in batches:
