@@ -1,4 +1,4 @@
-"""Backup, verification and restore of a node on a simulated disk."""
+"""Backups of a single node on a simulated disk."""
 
 import asyncio
 import errno
@@ -8,23 +8,31 @@ import pytest
 from garage_lite.core.errors import DataDirError, InvalidArgument
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.layout.roles import NodeRole
+from garage_lite.core.model.guests import GUEST_TAG
+from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.block import snapshot_hold
 from garage_lite.server.doctor import OfflineNode, examine_node
-from garage_lite.services.backup import create as create_module
 from garage_lite.services.backup import source as source_module
+from garage_lite.services.backup import staging
 from garage_lite.services.backup.create import create
-from garage_lite.services.backup.folder import Folder, describe
-from garage_lite.services.backup.format import INDEX, INDEX_COPY, BackupFailed, block_path
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import describe
+from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from garage_lite.services.backup.source import stopped_node
 from tests.core.store.world import Bytes
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
+    BLOCK_BYTES,
     CONFIG,
     CONFIG_FILE,
     FOLDER,
+    LOCATION,
     SimHost,
     content,
     ignore,
@@ -35,8 +43,8 @@ PAST_DELETION = 700
 """Seconds after which a block that nothing holds has been deleted."""
 
 
-def piece_of(data):
-    return f"{FOLDER}/{block_path(first_block(data))}"
+def packed_bytes(host):
+    return sum(map(len, host.contents(f"{FOLDER}/{pack.PACKS}").values()))
 
 
 def doctor(host):
@@ -47,28 +55,76 @@ def doctor(host):
 
 @simulated
 async def test_a_second_run_copies_and_removes_only_what_changed(monkeypatch):
-    monkeypatch.setattr(source_module, "PAGE_BLOCKS", 2)
-    monkeypatch.setattr(create_module, "_LIST_PIECE_BYTES", 100)
+    monkeypatch.setattr(source_module, "PAGE_ROWS", 2)
+    monkeypatch.setattr(staging, "_ROWS_PER_STEP", 2)
     host = await backed_up()
-    host.write(f"{FOLDER}/blocks/00/notes.txt", b"not ours")
+    host.write(f"{FOLDER}/packs/00/notes.txt", b"not ours")
     async with host.running() as node:
         await node.put(a=content(3))
         await node.delete("b")
-        await asyncio.sleep(PAST_DELETION)
-        opened = []
-        host.files.fail_if(lambda call, path: opened.append(path) if call == "open" else 0)
         created = await node.back_up()
-    assert (created.copied_blocks, created.generation.summary.blocks) == (2, 3)
-    assert piece_of(OBJECTS["text"]) not in opened and opened
-    assert len(host.contents(f"{FOLDER}/blocks")) == 3 + 1
-    assert len(host.contents(f"{FOLDER}/metadata")) == len(
-        set(created.generation.metadata_pieces())
-    )
+        assert (created.copied_blocks, created.generation.summary.blocks) == (2, 3)
+        older = created.root.generations[1].summary
+        assert await restored(host, at_ms=older.made_ms) == OBJECTS
+        assert packed_bytes(host) > 6 * BLOCK_BYTES
+        assert (await node.back_up(retention=ONLY_THE_LAST)).copied_blocks == 0
+    assert packed_bytes(host) < 3 * BLOCK_BYTES
+    assert host.read(f"{FOLDER}/packs/00/notes.txt") == b"not ours"
     assert await restored(host) == {"a": content(3), "small": b"inline", "text": OBJECTS["text"]}
 
 
 @simulated
-async def test_a_node_that_went_back_in_time_reuses_file_numbers_safely():
+async def test_long_values_are_stored_once_however_their_rows_change():
+    host, bodies = SimHost(), {f"{seed}": content(seed)[:3000] for seed in range(20)}
+    async with host.running() as node:
+        await node.put(**bodies, twin=bodies["0"])
+        assert 60_000 < (await node.back_up()).copied_bytes < 70_000
+        await node.put(**bodies)
+        assert (await node.back_up()).copied_bytes < 10_000
+    assert await restored(host) == {**bodies, "twin": bodies["0"]}
+
+
+@simulated
+async def test_an_encrypted_backup_shows_neither_names_nor_content():
+    host, location = SimHost(), Location(FOLDER, "a passphrase", encrypt=True)
+    objects = {"secret-name": content(1), "small": b"secret content"}
+    async with host.running() as node:
+        await node.put(**objects)
+        await node.back_up(path=location)
+    stored = b"".join(host.contents(FOLDER).values())
+    assert not any(each in stored for each in (b"secret", b"photos", b"attic", content(1)[:32]))
+    assert await restored(host, path=location) == objects
+
+
+@simulated
+async def test_the_bucket_with_the_backup_of_a_friend_is_backed_up_empty():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(**OBJECTS)
+        bucket = (await node.bucket()).id
+        await node.node.k2v.insert(bucket, [Insert(b"p", b"s", b"value")])
+        await node.node.buckets.configure(bucket, {"tags": [[GUEST_TAG, "00"]]})
+        summary = (await node.back_up()).generation.summary
+    assert (summary.buckets, summary.objects, summary.blocks) == (1, 0, 0)
+    assert await restored(host) == {}
+
+
+@simulated
+async def test_a_destination_that_went_back_is_refused_unless_forced():
+    host = await backed_up()
+    earlier = host.contents(FOLDER)
+    async with host.running() as node:
+        await node.back_up()
+        for path, data in earlier.items():
+            host.write(path, data)
+        with pytest.raises(BackupFailed, match="--force"):
+            await node.back_up()
+        assert (await node.back_up(force=True)).generation.is_complete
+        assert (await node.back_up()).generation.is_complete
+
+
+@simulated
+async def test_a_node_that_went_back_in_time_reports_a_loss():
     host = await backed_up()
     twin = host.new_machine()
     await twin.restore()
@@ -95,17 +151,17 @@ async def test_blocks_are_held_for_as_long_as_the_run_takes():
     async with host.running() as node:
         await node.put(**OBJECTS)
         async with node.service.source() as source:
-            read = source.read
+            read = source.rows
 
-            async def slow_read(name, offset):
-                source.read = read
+            async def slow_read(start, end):
+                source.rows = read
                 await node.put(a=content(3))
                 await node.delete("b")
                 await asyncio.sleep(PAST_DELETION)
-                return await read(name, offset)
+                return await read(start, end)
 
-            source.read = slow_read
-            await create(host, source, FOLDER, ignore)
+            source.rows = slow_read
+            await create(host, source, LOCATION, ignore)
         await asyncio.sleep(PAST_DELETION)
         assert not node.node.storage.blocks.store.files.has(first_block(OBJECTS["b"]))
     assert await restored(host) == OBJECTS
@@ -138,7 +194,7 @@ async def test_lost_blocks_are_named_and_displace_nothing():
             await node.node.storage.blocks.store.files.delete(first_block(data))
         good = node.service.record.last_good
         for _ in range(2):
-            created = await node.back_up(check_all=True)
+            created = await node.back_up(check_all=True, retention=ONLY_THE_LAST)
         assert node.service.record.last_good == good
         assert created.generation.problems == [
             "Blocks that the node has lost: 1",
@@ -153,7 +209,7 @@ async def test_lost_blocks_are_named_and_displace_nothing():
         assert [f.where for f in doctor(other).reported if f.check == "block"] == ["photos/a"]
         await node.put(a=content(4))
         await asyncio.sleep(PAST_DELETION)
-        assert len((await node.back_up()).index.generations) == 1
+        assert len((await node.back_up(retention=ONLY_THE_LAST)).root.generations) == 1
     assert await restored(host) == {**OBJECTS, "a": content(4)}
 
 
@@ -187,10 +243,9 @@ async def test_metadata_that_parity_restores_gives_a_complete_backup():
 async def test_damage_to_any_file_is_found_and_repaired(harm):
     host = await backed_up()
     for place in range(len(host.contents(FOLDER))):
+        host = await backed_up()
         async with host.running() as node:
-            await node.back_up()
-            paths = sorted(host.contents(FOLDER))
-            path = paths[place % len(paths)]
+            path = sorted(host.contents(FOLDER))[place]
             if harm == "flip":
                 host.files.rot(path, host.files.file_size(path) // 2)
             elif harm == "truncate":
@@ -200,18 +255,21 @@ async def test_damage_to_any_file_is_found_and_repaired(harm):
             else:
                 host.files.spoil(path, 0)
             damage = (await host.verify()).damage
-            assert damage.count == 1 and damage.named[0].startswith(path.removeprefix(f"{FOLDER}/"))
+            if harm != "remove":  # Nothing depends on an index file, so it may be missing.
+                assert any(path.removeprefix(f"{FOLDER}/") in each for each in damage.named)
+            assert damage.count or pack.INDEXES in path
             await node.back_up()
         assert (await host.verify()).damage.count == 0
-        assert not describe(host.files, FOLDER).damage_found
+        assert not (await describe(host, LOCATION)).damage_found
+        assert await restored(host) == OBJECTS
 
 
 @simulated
 async def test_one_copy_of_the_index_is_enough_and_a_run_rebuilds_both():
     host = await backed_up()
-    host.write(f"{FOLDER}/{INDEX}", b"")
+    host.write(f"{FOLDER}/{ROOT}", b"")
     assert await restored(host) == OBJECTS
-    host.write(f"{FOLDER}/{INDEX_COPY}", host.read(f"{FOLDER}/{INDEX_COPY}")[:300])
+    host.write(f"{FOLDER}/{ROOT_COPY}", host.read(f"{FOLDER}/{ROOT_COPY}")[:300])
     with pytest.raises(BackupFailed, match="both copies of its index"):
         await restored(host)
     async with host.running() as node:
@@ -222,9 +280,9 @@ async def test_one_copy_of_the_index_is_enough_and_a_run_rebuilds_both():
 @simulated
 async def test_bad_folders_are_refused_and_left_unchanged():
     host = await backed_up()
-    index = host.read(f"{FOLDER}/{INDEX}")
-    host.write(f"/usb/newer/{INDEX}", index.replace(b"format 1", b"format 2"))
-    host.write(f"/usb/garbled/{INDEX}", bytes(100))
+    index = host.read(f"{FOLDER}/{ROOT}")
+    host.write(f"/usb/newer/{ROOT}", index.replace(b"format 2", b"format 3"))
+    host.write(f"/usb/garbled/{ROOT}", bytes(100))
     host.write("/usb/foreign/letter.txt", b"Dear")
     other = host.new_machine()
     before = other.contents("/usb")
@@ -245,7 +303,7 @@ async def test_bad_folders_are_refused_and_left_unchanged():
         "/usb/none": "does not exist",
     }.items():
         with pytest.raises(BackupFailed, match=message):
-            describe(other.files, path)
+            await describe(other, Location(path))
     assert other.contents("/usb") == before
 
 
@@ -277,14 +335,15 @@ async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
 
 @pytest.mark.parametrize("failure", [errno.ENOSPC, errno.EIO])
 @simulated
-async def test_a_failed_write_keeps_the_previous_backup_and_the_next_run_continues(failure):
+async def test_a_failed_write_keeps_the_backup_and_the_next_run_continues(failure, monkeypatch):
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 2 * BLOCK_BYTES)
     host = await backed_up()
-    written = []
+    written, before = [], host.contents(FOLDER)
 
     def fill_up(call, path):
-        if call == "write" and path.startswith(f"{FOLDER}/blocks"):
+        if call == "write" and path.startswith(FOLDER):
             written.append(path)
-            return failure * (len(written) > 6)
+            return failure * (len(set(written)) > 3)
         return 0
 
     async with host.running() as node:
@@ -295,7 +354,7 @@ async def test_a_failed_write_keeps_the_previous_backup_and_the_next_run_continu
         ):
             await node.back_up()
         host.files.fail_if(None)
-        assert not [path for path in host.contents(FOLDER) if path.endswith(".new")]
+        assert failure != errno.ENOSPC or host.contents(FOLDER) == before
         assert await restored(host) == OBJECTS
         # A full disk gets its space back. After another failure, the copied blocks are kept.
         assert (await node.back_up()).copied_blocks == (10 if failure == errno.ENOSPC else 4)
@@ -324,15 +383,14 @@ async def test_nothing_is_written_into_the_mount_point_of_an_unplugged_disk(phas
 
 
 @simulated
-async def test_a_member_of_a_cluster_is_refused():
-    async with SimHost().running() as node:
+async def test_a_stopped_member_of_a_cluster_is_refused():
+    host = SimHost()
+    async with host.running() as node:
         await node.node.layout.stage({b"o" * 32: NodeRole("far", 1 << 30, ())})
         await node.node.layout.apply(2)
-        with pytest.raises(BackupFailed, match="member of a cluster"):
-            await node.back_up()
-        with pytest.raises(InvalidArgument, match="member of a cluster"):
-            await node.service.set_schedule(FOLDER, HOUR, False)
-        assert node.host.files.names("/usb") == []
+    with pytest.raises(BackupFailed, match=r"member of a cluster.*Start it"):
+        async with stopped_node(host, host.config(), "attic", "/node/meta"):
+            pass
 
 
 @simulated
@@ -342,13 +400,13 @@ async def test_a_stopped_node_is_backed_up_without_being_changed():
         await node.put(**OBJECTS)
     before = host.contents("/node")
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
-        await create(host, source, FOLDER, ignore)
+        await create(host, source, LOCATION, ignore)
     assert before.items() <= host.contents("/node").items()
     assert await restored(host) == OBJECTS
     host.unplug()
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
         with pytest.raises(BackupFailed, match="not mounted"):
-            await create(host, source, FOLDER, ignore)
+            await create(host, source, LOCATION, ignore)
 
 
 # --- the schedule
@@ -377,18 +435,18 @@ async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
         assert node.service.record.last_good.objects == 2
         host.unplug()
         await asyncio.sleep(600)
-        assert "missing or empty" in node.service.record.failure.message
-        assert not node.service.record.is_overdue(now_ms())
+        assert "missing or empty" in node.service.record.schedule.failure.message
+        assert not node.service.record.schedule.is_overdue(now_ms())
         await asyncio.sleep(600)
-        assert node.service.record.is_overdue(now_ms())
+        assert node.service.record.schedule.is_overdue(now_ms())
         assert host.files.names("/usb") == []
         host.plug_in()
         node.service.run_now()
         await asyncio.sleep(5)
-        assert node.service.record.failure is None
-        assert not node.service.record.is_overdue(now_ms())
+        assert node.service.record.schedule.failure is None
+        assert not node.service.record.schedule.is_overdue(now_ms())
         await node.service.clear_schedule()
-        assert not node.service.record.is_due(now_ms() + 10**9)
+        assert node.service.record.destinations == ()
 
 
 @simulated
@@ -403,20 +461,21 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
         await asyncio.sleep(HOUR)
     other = host.new_machine()
     await other.restore()
-    (newer,) = Folder(other.files, "/usb/hourly").finished_index().generations
-    blocks = other.contents("/usb/hourly/blocks")
+    newer = (await other.root("/usb/hourly")).generations[0]
     async with other.running() as node, in_background(node.service.run_schedule()):
         await node.back_up()
         await asyncio.sleep(60)
-        assert "holds a newer backup" in node.service.record.failure.message
+        assert "holds a newer backup" in node.service.record.schedule.failure.message
         await node.service.set_schedule("/usb/hourly", HOUR, False)
         await asyncio.sleep(2 * HOUR)
-        assert Folder(other.files, "/usb/hourly").finished_index().generations[1] == newer
-        assert other.contents("/usb/hourly/blocks") == blocks
+        assert await restored(other, path="/usb/hourly", last_complete=True) == {
+            "a": content(1),
+            "b": content(2),
+        }
         await node.node.workers.losses.accept(set(LossKind))
         await asyncio.sleep(HOUR)
-        (only,) = Folder(other.files, "/usb/hourly").finished_index().generations
-        assert only.is_complete and only.summary.objects == 1
+        newest, *older = (await other.root("/usb/hourly")).generations
+        assert newest.is_complete and newest.summary.objects == 1 and newer in older
 
 
 @simulated
@@ -431,11 +490,11 @@ async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_ne
         await node.put(a=content(1))
         async with in_background(node.service.run_schedule()):
             await asyncio.sleep(60)
-            assert describe(other.files, FOLDER).summary.objects == 1
+            assert (await other.root()).generations[0].summary.objects == 1
             other.files.rename(FOLDER, "/usb/old")
             await node.service.set_schedule(FOLDER, HOUR, False)
             await asyncio.sleep(60)
-            assert describe(other.files, FOLDER).summary.objects == 1
+            assert (await other.root()).generations[0].summary.objects == 1
 
 
 @simulated
@@ -446,7 +505,7 @@ async def test_a_disk_is_noticed_that_returns_at_once_or_while_the_node_is_off()
         host.unplug()
         service.run_now()
         await asyncio.sleep(1)
-        assert service.record.failure is not None
+        assert service.record.schedule.failure is not None
 
     async with host.running() as node, in_background(node.service.run_schedule()):
         await node.service.set_schedule(FOLDER, HOUR, False)
@@ -454,12 +513,12 @@ async def test_a_disk_is_noticed_that_returns_at_once_or_while_the_node_is_off()
         await fail_without_disk(node.service)
         host.plug_in()
         await asyncio.sleep(15)
-        assert node.service.record.failure is None
+        assert node.service.record.schedule.failure is None
         await fail_without_disk(node.service)
     host.plug_in()
     async with host.running() as node, in_background(node.service.run_schedule()):
         await asyncio.sleep(15)
-        assert node.service.record.failure is None
+        assert node.service.record.schedule.failure is None
 
 
 # --- a snapshot and a copy of the data directory

@@ -1,7 +1,6 @@
 """The last complete backup outlasts every loss of the node, until the owner accepts that loss."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
@@ -10,9 +9,9 @@ from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefi
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination
-from garage_lite.services.backup.folder import Folder
-from garage_lite.services.backup.format import BackupFailed, Index, block_path, metadata_path
-from garage_lite.services.backup.history import HISTORY, UNREADABLE_ADVICE
+from garage_lite.services.backup.history import UNREADABLE_ADVICE
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.source import stopped_node
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
@@ -20,10 +19,12 @@ from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, re
 from tests.services.backup.world import (
     CONFIG_FILE,
     FOLDER,
+    LOCATION,
     LOG_FILE_BYTES,
     SimHost,
     content,
     ignore,
+    located,
 )
 
 NEW = {"new": content(9)}
@@ -31,12 +32,13 @@ either_state = pytest.mark.parametrize("is_running", [True, False], ids=["runnin
 
 
 async def back_up(host, is_running, path=FOLDER):
+    """Keep as few generations as possible, so that only the rules of losses keep others."""
     await asyncio.sleep(1)
     if is_running:
         async with host.running() as node:
-            return await node.back_up(path=path)
+            return await node.back_up(path=path, retention=ONLY_THE_LAST)
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
-        return await create(host, source, path, ignore)
+        return await create(host, source, located(path), ignore, retention=ONLY_THE_LAST)
 
 
 async def put(host, **objects):
@@ -65,7 +67,7 @@ async def check_kept_until_accepted(host, is_running, expected):
     current = await host.objects()
     assert await restored(host, partial=True) == current and "new" in current
     await accept(host)
-    assert len((await back_up(host, is_running)).index.generations) == 1
+    assert len((await back_up(host, is_running)).root.generations) == 1
     assert await restored(host) == current
 
 
@@ -162,8 +164,7 @@ async def test_restoring_the_complete_backup_does_not_cost_the_newer_incomplete_
 @simulated
 async def test_a_complete_backup_that_cannot_be_read_for_a_while_is_kept():
     host = await backed_up()
-    (complete,) = Folder(host.files, FOLDER).finished_index().generations
-    piece = f"{FOLDER}/{metadata_path(complete.block_list[0])}"
+    piece = await host.pack_of(bytes.fromhex((await host.root()).generations[0].manifest[0]))
     await lose_an_object(host)
     await put(host, **NEW)
     host.files.rename(piece, "/usb/unreadable")
@@ -173,22 +174,40 @@ async def test_a_complete_backup_that_cannot_be_read_for_a_while_is_kept():
 
 
 @simulated
-async def test_an_object_without_its_block_references_makes_the_backup_incomplete():
-    host = await backed_up()
+async def test_an_object_without_its_block_references_is_backed_up_whole():
+    host = SimHost()
     async with host.running() as node:
+        await node.put(**OBJECTS)
         references = block_refs_prefix(first_block(OBJECTS["b"]))
         await node.node.metadata.drop_range(references, after_prefix(references))
-        created = await node.back_up()
-    assert created.generation.problems[0].startswith("Incomplete object: photos/b ")
-    assert await restored(host, last_complete=True) == OBJECTS
+        assert (await node.back_up()).generation.is_complete
+    assert await restored(host) == OBJECTS
 
-    # Release ee5fa55e recorded such a backup as complete.
-    settings = {key: each for key, each in created.generation.settings.items() if key != HISTORY}
-    unchecked = replace(created.generation, settings=settings, problems=[])
-    Folder(host.files, FOLDER).write_index(Index(created.index.owner, (unchecked,)))
-    before = host.files.paths()
-    assert (await host.verify()).problems == created.generation.problems
-    assert host.files.paths() == before
+
+@pytest.mark.parametrize(
+    ("table", "problem"),
+    [
+        (Table.PAGE, "Incomplete object: photos/a (its list of blocks ends at byte 0)"),
+        (Table.OBJECT, "Metadata rows that can't be decoded: 1"),
+        (Table.ALIAS, "Metadata rows that can't be decoded: 1"),
+    ],
+)
+@simulated
+async def test_a_malformed_row_is_left_out_and_reported(table, problem):
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(a=content(1, 1))
+        async with node.service.source() as source:
+            read = source.rows
+
+            async def rows(start, end):
+                page = await read(start, end)
+                spoiled = [(key, b"\xc1" if key[0] == table else row) for key, row in page.rows]
+                return page._replace(rows=spoiled)
+
+            source.rows = rows
+            assert (await create(host, source, LOCATION, ignore)).generation.problems[0] == problem
+    assert (await host.verify()).damage.count == 0
 
 
 @simulated
@@ -197,14 +216,12 @@ async def test_blocks_are_read_in_the_order_of_their_pack():
     async with host.running() as node:
         for number, body in enumerate(bodies):
             await node.put(**{str(number): body})
+        await node.put(**{"0": bodies[0]})  # Its version is now the newest, but its block stays.
         async with node.service.source() as source:
-            read = source.block
-            source.block = lambda block: asked.append(block) or read(block)
-            await create(host, source, FOLDER, ignore)
-    written = [first_block(body) for body in bodies]
-    # The four readers start in order, but may overtake each other.
-    assert all(abs(written.index(block) - at) < 4 for at, block in enumerate(asked))
-    assert sorted(asked) == sorted(written)
+            read = source.blocks
+            source.blocks = lambda blocks: asked.extend(blocks) or read(blocks)
+            await create(host, source, LOCATION, ignore)
+    assert asked == [first_block(body) for body in bodies]
 
 
 @pytest.mark.parametrize("remedy", ["upload", "delete"])
@@ -221,7 +238,7 @@ async def test_an_unreadable_object_is_named_with_a_remedy_that_works(remedy):
             UNREADABLE_ADVICE,
         ]
         await (node.put(small=b"inline") if remedy == "upload" else node.delete("small"))
-        assert len((await node.back_up()).index.generations) == 1
+        assert len((await node.back_up(retention=ONLY_THE_LAST)).root.generations) == 1
 
 
 @pytest.mark.parametrize("is_appliance", [False, True])
@@ -235,11 +252,11 @@ async def test_a_rescue_copy_changes_nothing_of_the_node_that_is_set_up(is_appli
     await back_up(host, True)
     before = host.contents()
     wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
-    done = await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    done = await restore(host, LOCATION, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
     assert done.plan.start_command == "garage-lite -c /rescue/garage.toml server"
     assert host.contents() == before | host.contents("/rescue")
     with pytest.raises(BackupFailed, match="already hold"):
-        await restore(host, FOLDER, wanted, ignore)
+        await restore(host, LOCATION, wanted, ignore)
 
 
 @simulated
@@ -248,12 +265,12 @@ async def test_the_node_reports_damage_that_the_command_has_found():
     async with host.running() as node, in_background(node.service.run_schedule()):
         await node.service.set_schedule(FOLDER, 86_400, False)
         await asyncio.sleep(60)
-        host.write(f"{FOLDER}/{block_path(first_block(OBJECTS['b']))}", b"damaged")
+        await host.damage(first_block(OBJECTS["b"]))
         assert (await host.verify()).damage.count == 1
         await asyncio.sleep(11)
-        assert "found damage" in node.service.record.failure.message
+        assert "found damage" in node.service.record.schedule.failure.message
         await asyncio.sleep(3700)
-        assert node.service.record.failure is None
+        assert node.service.record.schedule.failure is None
         assert (await host.verify()).damage.count == 0
 
 
@@ -264,7 +281,7 @@ async def test_a_lost_node_key_is_named_and_comes_back_from_the_backup():
     with pytest.raises(BackupFailed, match="node_key was lost or replaced"):
         await back_up(host, True)
     wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)
-    await restore(host, FOLDER, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
+    await restore(host, LOCATION, wanted, ignore, log_file_bytes=LOG_FILE_BYTES)
     for name in ("node_key", "node_key.pub"):
         host.write(f"/node/meta/{name}", host.read(f"/rescue/meta/{name}"))
     assert (await back_up(host, True)).generation.is_complete

@@ -16,7 +16,7 @@ from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.source import stopped_node
 from tests.services.backup.round_trip import OBJECTS, first_block, simulated
-from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content, ignore
+from tests.services.backup.world import BLOCK_BYTES, LOCATION, SimHost, content, ignore
 
 DATA, METALOG = "/node/data", "/node/meta/metalog"
 BLOCK = first_block(OBJECTS["a"])
@@ -126,7 +126,7 @@ async def test_a_deleted_record_is_noticed_without_verifying_all_blocks():
 async def test_a_stopped_node_without_an_index_is_backed_up_whole():
     host, _ = await stored(without=INDEX_TABLES)
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
-        assert (await create(host, source, FOLDER, ignore)).generation.is_complete
+        assert (await create(host, source, LOCATION, ignore)).generation.is_complete
     other = host.new_machine()
     await other.restore()
     assert await other.objects() == OBJECTS

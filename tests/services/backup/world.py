@@ -14,7 +14,8 @@ from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import describe
+from garage_lite.services.backup.opening import describe, open_repository
+from garage_lite.services.backup.repository.pack import path_of
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.backup.verify import verify
@@ -114,6 +115,21 @@ class SimHost(Host):
 
     async def root(self, path=FOLDER):
         return (await describe(self, located(path))).root
+
+    async def _place_of(self, blob):
+        async with open_repository(self, LOCATION) as repository:
+            statement = (
+                "SELECT kind, name, offset FROM blobs JOIN packs ON id = pack WHERE blob = ?"
+            )
+            ((kind, name, offset),) = await repository.blobs.scratch.query(statement, blob)
+        return f"{FOLDER}/{path_of(kind, name)}", offset
+
+    async def pack_of(self, blob):
+        return (await self._place_of(blob))[0]
+
+    async def damage(self, blob):
+        """Flip a bit of a blob in the unencrypted backup."""
+        self.files.rot(*await self._place_of(blob))
 
     async def verify(self, path=FOLDER, **options):
         return await verify(self, located(path), ignore, **options)

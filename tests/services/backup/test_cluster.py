@@ -1,0 +1,442 @@
+"""Backups of a simulated cluster, which changes and loses nodes while it is read."""
+
+import asyncio
+import base64
+import hashlib
+
+import pytest
+
+from garage_lite.core.cluster.sync.losses import UNACCEPTED_FACT
+from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.errors import ObjectLocked
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.lifecycle import build_document
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
+from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
+from garage_lite.core.model.vault import VAULT_RULE
+from garage_lite.core.store.k2v.service import Insert
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.tasks import in_background
+from garage_lite.services.backup import cluster_source
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.history import UNREADABLE_ADVICE
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.running import node_source
+from tests.core.store.world import Bytes
+from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
+from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, content, ignore
+from tests.sim.cases.contents import content_of
+from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.loop import fast_forward
+from tests.sim.harness.network import LinkConditions, SimPeers
+
+PAST_DELETION = 1500
+"""Seconds after which the rows and the blocks of a removed version are gone from every node."""
+CUSTOMER_KEY = CustomerKey(b"k" * 32, base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode())
+
+
+async def started(**options):
+    cluster = Cluster(asyncio.get_running_loop(), 7, **options)
+    await cluster.start()
+    await cluster.nodes[0].run(lambda node: node.buckets.create(global_alias="photos"))
+    return cluster
+
+
+async def put(machine: SimNode, bucket="photos", **objects):
+    async def work(node):
+        found = await node.catalog.find(bucket)
+        for key, data in objects.items():
+            if data is None:
+                await node.objects.delete(found, key.encode())
+            else:
+                await node.objects.put(PutRequest(found, key.encode(), Bytes(data)))
+
+    await machine.run(work)
+
+
+def host_of(machine: SimNode):
+    make_directory_durably(machine.files, "/usb")
+    host = SimHost(machine.files, seed=machine.number)
+    host.clock, host.entropy = machine.clock, machine.running.platform.entropy
+    return host
+
+
+async def back_up(machine: SimNode, before=None, prepare=None):
+    """`before` has an action for the first read of a table, or for that of the "blocks"."""
+    host, actions = host_of(machine), dict(before or {})
+
+    async def note(change):
+        """The node has no schedule."""
+
+    async def work(node):
+        async with node_source(host, node, "attic", "/node/meta", note) as source:
+            rows, blocks, acting = source.rows, source.blocks, asyncio.Lock()
+
+            async def act(moment):
+                async with acting:
+                    if moment in actions:
+                        await actions.pop(moment)()
+
+            async def read_rows(start, end):
+                await act(start[0])
+                return await rows(start, end)
+
+            async def read_blocks(wanted):
+                await act("blocks")
+                return await blocks(wanted)
+
+            source.rows, source.blocks = read_rows, read_blocks
+            if prepare:
+                prepare(source)
+            return await create(host, source, LOCATION, ignore)
+
+    created = await machine.run(work)
+    assert not actions
+    return created
+
+
+async def new_node(machine: SimNode, **options):
+    other = host_of(machine).new_machine()
+    other.write(CONFIG_FILE, CONFIG.encode())
+    await other.restore(**options)
+    return other
+
+
+async def objects_in(machine: SimNode, **options):
+    return await (await new_node(machine, **options)).objects()
+
+
+async def everything(node):
+    """Return all that clients can read."""
+    found = {}
+    for name in ("photos", "old", "vault"):
+        bucket = await node.catalog.find(name)
+        found[name] = bucket
+        for entry in (await node.listing.versions(bucket.id)).entries:
+            body = None
+            if not entry.is_marker:
+                version = await node.objects.head(bucket.id, entry.key, entry.version_id)
+                key = CUSTOMER_KEY if version.meta.needs_customer_key else None
+                stream = await node.objects.read(bucket.id, version, 0, version.size, key)
+                body = version.meta, b"".join([piece async for piece in stream])
+            found[name, entry.key, entry.version_id] = entry, body
+    photos = found["photos"].id
+    found["uploads"] = await node.uploads.list_uploads(photos)
+    for number in range(3):
+        item = await node.k2v.get(photos, b"%d" % number, b"s")
+        found["item", number] = item and not item.deleted and item.values() or None
+    return found
+
+
+async def upload(node, key, bodies, **options):
+    """Begin a multipart upload, and return the request that completes it."""
+    bucket = await node.catalog.find("photos")
+    name, _ = await node.uploads.create(CreateUploadRequest(bucket, key, "GK", **options))
+    claims = []
+    for number, body in enumerate(bodies, 1):
+        part = await node.uploads.put_part(PartRequest(bucket, key, name, number, Bytes(body)))
+        claims.append(CompletedPart(number, part.etag_text))
+    return CompleteRequest(bucket, key, name, tuple(claims))
+
+
+async def fill(node):
+    """Write some of everything. Return the request that completes the open upload."""
+    photos = await node.catalog.find("photos")
+    await node.buckets.set_versioning(
+        await node.buckets.create(global_alias="old"), Versioning.ENABLED
+    )
+    made = await node.buckets.create(global_alias="vault", object_lock=True)
+    await node.buckets.set_object_lock(made, DefaultRetention(LockMode.COMPLIANCE, 5))
+    rules = build_document([{"id": VAULT_RULE, "enabled": True, "abort_days": 7}])
+    await node.buckets.configure(made, {"lifecycle": rules})
+    for name in ("photos", "old", "vault"):
+        bucket = await node.catalog.find(name)
+        for body in (content(1), b"x" * 1000, b"tiny", content(2)):
+            await node.objects.put(PutRequest(bucket, b"often", Bytes(body)))
+        await node.objects.put(PutRequest(bucket, b"gone", Bytes(content(3))))
+        await node.objects.delete(bucket, b"gone")
+    for key, options in {
+        b"sse-s3": {"sse_s3": True},
+        b"sse-c": {"customer_key": CUSTOMER_KEY},
+        b"if": {"guard": WriteCondition(if_none_match="*"), "headers": (("x-amz-meta-a", "b"),)},
+    }.items():
+        await node.objects.put(PutRequest(photos, key, Bytes(content(4)), **options))
+    await node.uploads.complete(await upload(node, b"parts", [content(5)], sse_s3=True))
+    await node.k2v.insert(
+        photos.id,
+        [Insert(b"0", b"s", b"v"), Insert(b"1", b"s", content(6)), Insert(b"2", b"s", None)],
+    )
+    return await upload(node, b"open", [content(7)], sse_s3=True)
+
+
+@pytest.mark.parametrize("reader", [0, 4], ids=["member", "node without a role"])
+@simulated
+async def test_everything_is_restored_onto_one_node_although_a_node_was_down(reader):
+    cluster = await started(nodes=4, spare=1)
+    await cluster.nodes[0].stop()
+    completion = await cluster.nodes[1].run(fill)
+    expected = await cluster.nodes[1].run(everything)
+    await cluster.nodes[0].start()  # It has missed every write.
+    await asyncio.sleep(5)
+    cluster.nodes[1].kill(power=False)
+    generation = (await back_up(cluster.nodes[reader])).generation
+    assert generation.problems == []
+    assert generation.members == sorted(node.id.hex() for node in cluster.nodes[:4])
+    assert (generation.summary.buckets, generation.summary.objects) == (3, 7)
+    async with (await new_node(cluster.nodes[reader])).running() as running:
+        node = running.node
+        assert await everything(node) == expected
+        await node.uploads.complete(completion)
+        assert await content_of(node, expected["photos"], b"open") == content(7)
+        locked = next(key for key in expected if key[:2] == ("vault", b"often"))
+        with pytest.raises(ObjectLocked):
+            await node.objects.delete(expected["vault"], *locked[1:])
+
+
+@pytest.mark.parametrize("moment", [Table.INLINE, "blocks"])
+@pytest.mark.parametrize("is_one_down", [False, True])
+@simulated
+async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(moment, is_one_down):
+    cluster = await started(spare=1)
+    writer, reader = cluster.nodes[0], cluster.nodes[3]
+    await put(writer, **OBJECTS, kept=content(8), tiny=b"1")
+    changes = {"a": content(3), "b": None, "small": content(4), "text": b"y" * 999, "tiny": None}
+
+    async def change():
+        await put(writer, **changes)
+        await fast_forward(PAST_DELETION)
+        assert not writer.running.storage.blocks.store.files.has(first_block(OBJECTS["a"]))
+        if is_one_down:
+            await cluster.nodes[2].stop()
+
+    generation = (await back_up(reader, {moment: change})).generation
+    expected = {"a": content(3), "kept": content(8), "small": content(4), "text": b"y" * 999}
+    if moment == "blocks":  # Inline data has been read by then.
+        expected |= {"small": OBJECTS["small"], "tiny": b"1"}
+    assert generation.problems == [] and await objects_in(reader) == expected
+    summary = generation.summary
+    assert (summary.objects, summary.object_bytes) == (
+        len(expected),
+        sum(map(len, expected.values())),
+    )
+    assert summary.blocks == (4 if moment == "blocks" else 6)
+
+
+@simulated
+async def test_keys_that_are_overwritten_all_the_time_are_never_missed(monkeypatch):
+    monkeypatch.setattr(cluster_source, "PAGE_ROWS", 2)
+    cluster = await started(link_conditions=LinkConditions(delay=0.01, jitter=0.01))
+    keys = [f"key{number}" for number in range(4)]
+    await put(cluster.nodes[1], **{key: f"{key} 0".encode() for key in keys})
+
+    async def overwrite():
+        for count in range(1, 10_000):
+            await put(cluster.nodes[1], **{key: f"{key} {count}".encode() for key in keys})
+
+    async with in_background(overwrite()):
+        assert (await back_up(cluster.nodes[0])).generation.problems == []
+    found = await objects_in(cluster.nodes[0])
+    assert [body.split()[0].decode() for body in found.values()] == list(found) == keys
+
+
+@simulated
+async def test_an_object_that_never_stays_long_enough_is_named():
+    cluster = await started()
+    await put(cluster.nodes[1], a=content(0))
+    seeds = iter(range(1, 100))
+
+    def prepare(source):
+        async def vanished(blocks):
+            await put(cluster.nodes[1], a=content(next(seeds)))
+            return [None] * len(blocks)
+
+        source.blocks = vanished
+
+    assert (await back_up(cluster.nodes[0], prepare=prepare)).generation.problems == [
+        "Blocks that no reachable node has: 2",
+        "Incomplete object: photos/a (it changed each time before it was copied)",
+    ]
+
+
+@pytest.mark.parametrize("moment", [Table.PART, Table.UPLOAD, Table.OBJECT, Table.PAGE])
+@simulated
+async def test_an_upload_that_is_completed_during_the_run_is_there_once(moment):
+    cluster = await started()
+    writer = cluster.nodes[1]
+    completion = await writer.run(lambda node: upload(node, b"k", [content(1)]))
+    action = {moment: lambda: writer.run(lambda node: node.uploads.complete(completion))}
+    assert (await back_up(cluster.nodes[0], action)).generation.problems == []
+    async with (await new_node(cluster.nodes[0])).running() as running:
+        is_open = bool((await running.node.uploads.list_uploads(completion.bucket.id)).entries)
+        assert is_open == (moment == Table.PAGE) == (await running.objects() == {})
+        if is_open:
+            await running.node.uploads.complete(completion)
+        assert await running.objects() == {"k": content(1)}
+
+
+@simulated
+async def test_buckets_that_change_during_the_run_match_their_objects():
+    cluster = await started()
+    writer = cluster.nodes[1]
+    doomed = await writer.run(lambda node: node.buckets.create(global_alias="doomed"))
+    await put(writer, "doomed", a=content(1))
+    await put(writer, a=content(2))
+
+    async def enable_versioning():
+        photos = await writer.run(lambda node: node.catalog.find("photos"))
+        await writer.run(lambda node: node.buckets.set_versioning(photos.id, Versioning.ENABLED))
+        await put(writer, a=content(3))
+
+    async def delete_bucket():
+        await put(writer, "doomed", a=None)
+        await writer.run(lambda node: node.buckets.delete(doomed))
+
+    actions = {Table.OBJECT: enable_versioning, "blocks": delete_bucket}
+    summary = (await back_up(cluster.nodes[0], actions)).generation.summary
+    assert (summary.buckets, summary.objects, summary.blocks) == (1, 1, 4)
+    async with (await new_node(cluster.nodes[0])).running() as running:
+        await running.put(a=content(4))
+        assert len((await running.node.listing.versions((await running.bucket()).id)).entries) == 3
+
+
+@pytest.mark.parametrize("moment", [Table.OBJECT, "blocks"])
+@simulated
+async def test_the_run_follows_the_data_to_other_nodes(moment):
+    cluster = await started(nodes=2, copies=2, spare=2)
+    await put(cluster.nodes[0], **OBJECTS)
+
+    async def move():
+        await cluster.change_layout(1, [2, 3])
+        await fast_forward(PAST_DELETION)
+        await cluster.nodes[1].stop()
+
+    assert (await back_up(cluster.nodes[0], {moment: move})).generation.problems == []
+    assert await objects_in(cluster.nodes[0]) == OBJECTS
+
+
+@pytest.mark.parametrize("mode", ["degraded", "dangerous"])
+@simulated
+async def test_a_weaker_mode_reads_enough_replicas_or_says_that_it_cannot(mode):
+    cluster = await started(mode=mode)
+    reader = cluster.nodes[0]
+    cluster.isolate([0])
+    await asyncio.sleep(30)
+    await put(cluster.nodes[1], **OBJECTS)
+    (problem,) = (await back_up(reader)).generation.problems
+    assert f"every acknowledged write in the consistency mode {mode}" in problem
+    cluster.network.heal()
+    await cluster.until(lambda: len(reader.running.cluster.peers.connected()) == 2)
+    assert (await back_up(reader)).generation.problems == []
+    assert await objects_in(reader) == OBJECTS
+
+
+@simulated
+async def test_a_run_outlasts_a_short_outage_and_fails_in_a_long_one():
+    cluster = await started()
+    reader = cluster.nodes[0]
+    await put(reader, **OBJECTS)
+
+    async def isolate():
+        cluster.isolate([0])
+
+    async def interrupt():
+        cluster.isolate([0])
+        cluster.loop.call_later(15, cluster.network.heal)
+
+    assert (await back_up(reader, {Table.OBJECT: interrupt})).generation.is_complete
+    await put(reader, c=content(5))
+    with pytest.raises(BackupFailed, match=r"metadata can't be read.*garage-lite status"):
+        await back_up(reader, {Table.PAGE: isolate})
+    assert await objects_in(reader) == OBJECTS
+
+
+@simulated
+async def test_what_every_node_has_lost_is_named_unless_the_backup_has_it():
+    cluster = await started()
+    reader = cluster.nodes[0]
+    await put(reader, b=OBJECTS["b"])
+    await back_up(reader)
+    await put(reader, a=content(3), small=b"inline", c=content(4))
+    await asyncio.sleep(5)
+
+    async def lose(node):
+        rows = in_bucket(Table.INLINE, (await node.catalog.find("photos")).id)
+        await node.metadata.drop_range(rows, after_prefix(rows))
+        for data in (content(3), OBJECTS["b"], *[content(4)] * (node is reader.running)):
+            await node.storage.blocks.store.files.delete(first_block(data))
+
+    for machine in cluster.nodes:
+        await machine.run(lose)
+    assert (await back_up(reader)).generation.problems == [
+        "Blocks that no reachable node has: 1",
+        "Incomplete object: photos/a",
+        "Incomplete object: photos/small (its content is missing)",
+        UNREADABLE_ADVICE,
+    ]
+    assert await objects_in(reader, last_complete=True) == {"b": OBJECTS["b"]}
+
+
+@simulated
+async def test_an_unaccepted_loss_on_any_node_makes_the_run_incomplete(monkeypatch):
+    cluster = await started()
+    machines = {machine.id: machine for machine in cluster.nodes}
+
+    def facts_of(peers, node):
+        return {UNACCEPTED_FACT: machines[node].running.workers.losses.tracker.has_unaccepted_loss}
+
+    monkeypatch.setattr(cluster_source, "Mesh", SimPeers)
+    loss = Loss(LossKind.WRITES_DISCARDED, 1, ("a detail",), is_final=True)
+    monkeypatch.setattr(SimPeers, "facts_of", facts_of, raising=False)
+    first, second, _ = cluster.nodes
+    for machine, words in ((first, "a detail"), (second, second.id.hex()[:16])):
+        await machine.run(lambda node: node.losses.record(loss))
+        (problem,) = (await back_up(first)).generation.problems
+        assert words in problem and "loss accept" in problem
+        await machine.run(lambda node: node.workers.losses.accept(set(LossKind)))
+    assert (await back_up(first)).generation.is_complete
+
+
+@simulated
+async def test_a_backup_continues_when_its_node_grows_and_on_another_member():
+    cluster = await started(nodes=1, copies=1, spare=1)
+    first, second = cluster.nodes
+    await put(first, **OBJECTS)
+    assert (await back_up(first)).generation.members == []
+    await cluster.change_layout(0, [0, 1])
+    await asyncio.sleep(30)
+    assert (await back_up(first)).copied_blocks == 0
+    await put(first, c=content(3))
+    for path, data in host_of(first).contents("/usb").items():
+        host_of(second).write(path, data)
+    created = await back_up(second)
+    assert created.copied_blocks == 2
+    assert [each.is_complete for each in created.root.generations] == [True] * 3
+    assert await objects_in(second) == {**OBJECTS, "c": content(3)}
+    at_ms = created.root.generations[2].summary.made_ms
+    assert await restored(host_of(second), at_ms=at_ms) == OBJECTS
+
+
+@simulated
+async def test_distant_nodes_are_asked_for_many_blocks_at_once():
+    cluster = await started(spare=1)
+    await put(cluster.nodes[0], large=content(1, 160))
+    cluster.network.link_conditions = LinkConditions(delay=0.1, jitter=0)
+    times = []
+
+    def prepare(source):
+        blocks = source.blocks
+
+        async def timed(wanted):
+            times.append(cluster.loop.time())
+            found = await blocks(wanted)
+            times.append(cluster.loop.time())
+            return found
+
+        source.blocks = timed
+
+    assert (await back_up(cluster.nodes[3], prepare=prepare)).copied_blocks == 160
+    assert 0.2 < times[-1] - times[0] < 160 * 0.2 / 16

@@ -1,0 +1,92 @@
+"""The RPC between the command and a running node, without a connection."""
+
+import contextlib
+
+import msgpack
+import pytest
+
+from garage_lite.core.errors import GarageLiteError, InvalidArgument
+from garage_lite.core.net.rpc.session import RpcReply
+from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.services.backup import remote
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.repository.backend import BackupFailed
+from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
+from tests.services.backup.world import FOLDER, LOCATION, SimHost, content, ignore
+
+
+class Client:
+    """Passes requests and responses through msgpack, as a link does."""
+
+    def __init__(self, handle):
+        self.session, self._handle = self, handle
+
+    async def call(self, endpoint, payload, **options):
+        try:
+            reply = await self._handle(msgpack.unpackb(msgpack.packb(payload[1])))
+        except GarageLiteError as error:
+            raise PeerFailed(type(error).__name__, error.message, 500) from error
+        reply = reply if isinstance(reply, RpcReply) else RpcReply(reply)
+        return RpcReply(msgpack.unpackb(msgpack.packb(reply.payload)), reply.stream)
+
+
+@contextlib.asynccontextmanager
+async def serving(host):
+    async with host.running() as node:
+        server = remote.SourceServer(node.service, host.entropy)
+        yield node, server
+        await server.stop()
+
+
+@simulated
+async def test_a_command_backs_up_the_node_and_learns_what_it_has_lost():
+    host = SimHost()
+    async with serving(host) as (node, server):
+
+        async def back_up():
+            async with remote.running_node(Client(server.handle)) as source:
+                return (await create(host, source, LOCATION, ignore)).generation
+
+        await node.put(**OBJECTS)
+        assert (await back_up()).is_complete and node.service.record.last_good.objects == 4
+        await node.put(c=content(3), d=content(4))
+        await node.node.storage.blocks.store.files.delete(first_block(content(3)))
+        generation = await back_up()
+        assert generation.problems[1] == "Incomplete object: photos/c"
+        assert generation.lost_blocks == 1
+        async with node.service.source() as source:
+            assert source.claimant.seen[FOLDER].sequence == (await host.root()).sequence
+    assert (await host.verify()).damage.count == 0
+    assert await restored(host, last_complete=True) == OBJECTS
+
+
+@simulated
+async def test_a_command_or_node_of_an_older_release_is_refused():
+    async def older_node(request):
+        raise InvalidArgument("This is not a valid backup request.")
+
+    with pytest.raises(BackupFailed, match="older version than this command"):
+        async with remote.running_node(Client(older_node)):
+            pass
+    async with serving(SimHost()) as (node, server):
+        with pytest.raises(BackupFailed, match="different versions"):
+            await server.handle([None, "open"])
+        assert not node.service.is_running
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        ["read", "../node_key", 0],
+        ["rows", b"", b""],
+        ["blocks", [b"short"]],
+        ["blocks", [bytes(32)] * 1000],
+        ["positions", [7]],
+    ],
+)
+@simulated
+async def test_a_malformed_request_is_refused(request_):
+    async with serving(SimHost()) as (_, server):
+        session, *_ = await server.handle([None, "open", remote.PROTOCOL])
+        with pytest.raises(InvalidArgument):
+            await server.handle([session, *request_])
