@@ -79,6 +79,10 @@ class Claimant:
     seen: Mapping[str, Seen] = field(default_factory=dict)
     """By address."""
 
+    def seen_at(self, address: str) -> Seen | None:
+        seen = self.seen.get(address)
+        return None if seen is None else Seen(*seen)
+
 
 def is_remote(text: str) -> bool:
     """Return whether typed text is meant as something other than a path."""

@@ -51,6 +51,13 @@ def remember_root(host: Host, metadata_dir: str, address: str, seen: Seen) -> No
     _remember(host, metadata_dir, ROOTS_NAME, known, address, Seen(*seen))
 
 
+def forget_root(host: Host, metadata_dir: str, address: str) -> None:
+    """Forget a destination that the owner has given up, so that its address can be used anew."""
+    known = known_roots(host, metadata_dir)
+    if known.pop(address, None) is not None:
+        _write(host, metadata_dir, ROOTS_NAME, known)
+
+
 def _read(host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
     try:
         found = json.loads(read_whole(host.files, path, MIB) or b"{}")
@@ -63,14 +70,15 @@ def _read(host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
 def _remember(
     host: Host, metadata_dir: str, name: str, known: Mapping[str, T], address: str, value: T
 ) -> None:
+    if list(known.items())[-1:] != [(address, value)]:
+        pairs = [*(pair for pair in known.items() if pair[0] != address), (address, value)]
+        _write(host, metadata_dir, name, dict(pairs[-FOLDERS_MAX:]))
+
+
+def _write(host: Host, metadata_dir: str, name: str, record: Mapping[str, object]) -> None:
     """A full or failing disk must not prevent its own backup, so an error is only logged."""
-    if list(known.items())[-1:] == [(address, value)]:
-        return
-    pairs = [*(pair for pair in known.items() if pair[0] != address), (address, value)]
     try:
-        replace_whole(
-            host.files, metadata_dir, name, json.dumps(dict(pairs[-FOLDERS_MAX:])).encode()
-        )
+        replace_whole(host.files, metadata_dir, name, json.dumps(record).encode())
         if (user := host.user_for(None, [metadata_dir])) is not None:
             host.give(f"{metadata_dir}/{name}", user, recursive=False)
     except OSError as error:

@@ -7,7 +7,7 @@ import contextlib
 import functools
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import InvalidArgument
@@ -39,6 +39,9 @@ from garage_lite.services.backup.repository.root import (
 )
 from garage_lite.services.backup.repository.scratch import open_scratch
 
+if TYPE_CHECKING:
+    from garage_lite.services.backup.backends.s3 import S3Backend
+
 __all__ = [
     "Claimant",
     "Description",
@@ -59,9 +62,11 @@ class NoBackup(BackupFailed):
 class _Destination:
     """The connection to a location, and the root that was last read from it."""
 
-    def __init__(self, host: Host, location: Location, backend: Backend, run: InThread) -> None:
+    def __init__(
+        self, host: Host, location: Location, backend: Backend, run: InThread, s3: S3Backend | None
+    ) -> None:
         self.host, self.location, self.run = host, location, run
-        self.unlimited = backend
+        self.s3 = s3
         self.folder = backend if isinstance(backend, FolderBackend) else None
         self.backend = paced(backend, location, host.clock)
         self.copies: dict[str, bytes | None] = {}
@@ -98,6 +103,7 @@ class _Destination:
 async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination]:
     async with threads(READS_MAX) as (run, locks), contextlib.AsyncExitStack() as stack:
         backend: Backend
+        s3 = None
         if location.connect is not None:
             backend = await stack.enter_async_context(location.connect())
         elif location.is_folder:
@@ -107,8 +113,8 @@ async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination
         else:
             from garage_lite.services.backup.backends.s3 import open_s3
 
-            backend = await stack.enter_async_context(open_s3(location, host.clock))
-        yield _Destination(host, location, backend, run)
+            backend = s3 = await stack.enter_async_context(open_s3(location, host.clock))
+        yield _Destination(host, location, backend, run, s3)
 
 
 class Repository:
@@ -125,6 +131,8 @@ class Repository:
         """Whether the backup was created when it was claimed."""
         self.mount = ""
         """The mount point that a claimed folder is under."""
+        self.is_root_unsure = False
+        """Whether a commit has failed in a way that may have replaced the root all the same."""
         self._current = found.current
         self._claimant: Claimant | None = None
 
@@ -141,14 +149,14 @@ class Repository:
     async def commit(self, root: Root, *, make_room: bool = False) -> None:
         """Replace the root durably, in the claimant's name and with the next sequence.
 
-        With `make_room`, the second copy is given up for a moment if the destination is full.
+        With `make_room`, a copy is removed before it is written if the destination is full.
         """
         claimant, entropy = self._claimant, self.host.entropy
         assert claimant is not None, "the backup was opened only for reading"
-        name = self.root.id or entropy.token(16).hex()
-        seen = _seen(claimant, self.location) or Seen(name, 0)
-        sequence = max(self.root.sequence, seen.sequence if seen.id == name else 0) + 1
-        root = replace(root, id=name, sequence=sequence, owner=claimant.owner)
+        own = self.root.id or entropy.token(16).hex()
+        seen = claimant.seen_at(self.location.address) or Seen(own, 0)
+        sequence = max(self.root.sequence, seen.sequence if seen.id == own else 0) + 1
+        root = replace(root, id=own, sequence=sequence, owner=claimant.owner)
         data = await self.run(encode_root, root, self.keys, entropy.token)
         if len(data) > ROOT_BYTES_MAX:
             raise BackupFailed(
@@ -162,22 +170,15 @@ class Repository:
             )
         # The copy that is known to be good is replaced last.
         first, last = (ROOT, ROOT_COPY) if self._current == [ROOT_COPY] else (ROOT_COPY, ROOT)
-        try:
-            await self._write_copy(first, root, data)
-        except DestinationFull:
-            if not make_room or last not in self._current:
-                raise
-            await self.backend.remove(first)
-            self._destination.copies[first] = None
-            await self._write_copy(first, root, data)
-        try:
-            await self._write_copy(last, root, data)
-        except DestinationFull:
-            if not make_room:
-                raise
-            await self.backend.remove(last)
-            self._destination.copies[last] = None
-            await self._write_copy(last, root, data)
+        for name, other in ((first, last), (last, first)):
+            try:
+                await self._write_copy(name, root, data)
+            except DestinationFull:
+                if not make_room or other not in self._current:
+                    raise
+                await self.backend.remove(name)
+                self._destination.copies[name] = None
+                await self._write_copy(name, root, data)
         self.damaged_roots = []
 
     async def _write_copy(self, name: str, root: Root, data: bytes) -> None:
@@ -190,9 +191,6 @@ class Repository:
         self._current = [*self._current, name] if root is self.root else [name]
         self.root, self._destination.copies[name] = root, data
 
-    is_root_unsure = False
-    """Whether a commit has failed in a way that may have replaced the root all the same."""
-
     async def damage_found(self) -> bool:
         """Return whether damage was found that no run has repaired yet."""
         return await self._destination.damage_found()
@@ -201,7 +199,8 @@ class Repository:
         if found == await self.damage_found():
             return
         if found:
-            await self.backend.write(DAMAGE_FOUND, [])
+            # A full disk has room only for an empty file, but S3 servers disagree on its ranges.
+            await self.backend.write(DAMAGE_FOUND, [] if self.folder else [b"\n"])
         else:
             await self.backend.remove(DAMAGE_FOUND)
 
@@ -212,11 +211,6 @@ class Repository:
             with contextlib.suppress(BackupDamaged):
                 return await format1.read_block(self, block)
         return stored
-
-
-def _seen(claimant: Claimant, location: Location) -> Seen | None:
-    seen = claimant.seen.get(location.address)
-    return None if seen is None else Seen(*seen)
 
 
 def _unfinished(address: str) -> BackupFailed:
@@ -256,8 +250,8 @@ async def claim_repository(
     async with _connect(host, location) as destination, contextlib.AsyncExitStack() as stack:
         folder = destination.folder
         if folder is None:
-            if prepare := getattr(destination.unlimited, "prepare", None):
-                await prepare(claimant, create=create and _can_create(location))
+            if destination.s3 is not None:
+                await destination.s3.prepare(claimant, create=create and _can_create(location))
             # Nothing is written to a destination that is refused, not even the lock.
             await _accepted_root(destination, claimant, force, create)
             lock = leased(destination.backend, host, claimant.owner.node)
@@ -320,10 +314,12 @@ async def _accepted_root(
         _check_may_create(location, create)
         if destination.folder is not None:
             await destination.folder.prepare_new(claimant, force)
-        elif not force:
+        if destination.s3 is not None:
+            await destination.s3.check_empty()
+        if destination.folder is None and not force:
             await _check_no_packs(destination.backend)
     if not force:
-        roots.check_not_rolled_back(found, _seen(claimant, location), location)
+        roots.check_not_rolled_back(found, claimant, location)
     return found
 
 

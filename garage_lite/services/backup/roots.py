@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from garage_lite.services.backup import format1
-from garage_lite.services.backup.location import Claimant, Location, Seen
+from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
@@ -159,15 +159,15 @@ def check_owner(root: Root, claimant: Claimant, location: Location) -> None:
     )
 
 
-def check_not_rolled_back(found: Found | None, seen: Seen | None, location: Location) -> None:
+def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Location) -> None:
     """Raise BackupFailed if the destination has lost what this node last wrote there.
 
-    A backup with another id is accepted, because disks may take turns at one mount point. An
-    encrypted one can only have been made with the passphrase.
+    A folder may hold a backup with another id, because disks may take turns at one mount point.
+    Elsewhere, that is accepted only if it is new or another member of the cluster has written it.
     """
-    if seen is None:
-        return
     address = location.address
+    if (seen := claimant.seen_at(address)) is None:
+        return
     if found is None and not location.is_folder:
         raise BackupFailed(
             f"The backup in {address} is gone: its files were deleted there. Get them back if you"
@@ -181,7 +181,15 @@ def check_not_rolled_back(found: Found | None, seen: Seen | None, location: Loca
             " nothing was written. Use --encrypt with a new or empty folder, or pass --force to"
             " back up without encryption."
         )
-    if found is not None and found.root.id == seen.id and found.root.sequence < seen.sequence:
+    if found is None:
+        return
+    is_own = bool(found.root.generations) and found.root.owner.node == claimant.owner.node
+    if found.root.id != seen.id and is_own and not location.is_folder:
+        raise BackupFailed(
+            f"The backup in {address} was replaced by another one of this node. If you put it"
+            " there yourself, pass --force to continue from it."
+        )
+    if found.root.id == seen.id and found.root.sequence < seen.sequence:
         raise BackupFailed(
             f"The backup in {address} was rolled back: it is older than what this node last wrote"
             f" there (state {found.root.sequence} instead of {seen.sequence}). Its generations can"

@@ -108,7 +108,7 @@ async def verify(
         older_damage = Damage()
         for each in older:
             older_damage.add(each)
-        if (damage.count or older_damage.count) and await repository.has_changed():
+        if (damage.count or older_damage.count) and await _has_changed(repository):
             raise BackupFailed(
                 f"A backup wrote to {location.address} during the verification. Verify it again."
             )
@@ -122,6 +122,21 @@ async def verify(
     return Verified(
         root, damage, older_damage, advice, is_noted, problems, is_encrypted, meter.size
     )
+
+
+async def _has_changed(repository: Repository) -> bool:
+    """Readers do not lock an off-site backup, so a run may have pruned what was being read."""
+    if repository.folder is not None:
+        return False
+    scratch, listed = repository.blobs.scratch, 0
+    for directory in (pack.PACKS, pack.INDEXES):
+        async for files in repository.backend.files(directory):
+            for name in filter(None, (pack.name_in(path) for path, _ in files)):
+                if not await scratch.query("SELECT 1 FROM packs WHERE name = ?", name):
+                    return True
+                listed += 1
+    ((loaded,),) = await scratch.query("SELECT count(*) FROM packs")
+    return listed != loaded or await repository.has_changed()
 
 
 def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:

@@ -63,6 +63,6 @@ class _PausingBackend(Forwarding):
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
         for buffer in buffers:
-            async for _ in self._pacer.pieces(buffer):  # type: ignore[arg-type]
+            async for _ in self._pacer.pieces(buffer):
                 pass
         await self.inner.write(name, buffers)

@@ -10,8 +10,11 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
+from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.location import Claimant, Location, split_s3_address
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.pack import name_in
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
@@ -91,7 +94,7 @@ class S3Backend:
                 if self._pacer is None:
                     yield buffer
                 else:
-                    async for piece in self._pacer.pieces(buffer):  # type: ignore[arg-type]
+                    async for piece in self._pacer.pieces(buffer):
                         yield piece
 
         key, size = self._prefix + name, sum(map(len, buffers))
@@ -100,7 +103,7 @@ class S3Backend:
                 lambda: self._streaming.put(self._bucket, key, body() if size else b"", size, {})
             )
 
-    async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
+    async def files(self, directory: str) -> AsyncGenerator[Sequence[tuple[str, int]], None]:
         prefix = f"{self._prefix}{directory}/" if directory else self._prefix
         with self._explaining_errors():
             async with contextlib.aclosing(
@@ -112,6 +115,16 @@ class S3Backend:
     async def remove(self, name: str) -> None:
         with self._explaining_errors():
             await self._client.delete(self._bucket, self._prefix + name)
+
+    async def check_empty(self) -> None:
+        """Raise BackupFailed if the prefix begins with objects that are not those of a backup."""
+        async with contextlib.aclosing(self.files("")) as pages:
+            for name, _ in await anext(pages, ()):
+                if name not in ("", LOCK, DAMAGE_FOUND) and name_in(name) is None:
+                    raise BackupFailed(
+                        f"{self.address} is not a Garage Lite backup and is not empty (it holds"
+                        f" {errors.quoted(name)}). Choose a new or empty prefix."
+                    )
 
     async def prepare(self, claimant: Claimant, *, create: bool) -> None:
         """Refuse the claimant's own server, and create the bucket if it is missing and `create`.

@@ -10,6 +10,7 @@ from typing import Final
 
 from garage_lite.core.block.pacing import BandwidthSchedule, TokenBucket
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.ports import Buffer
 
 RATE_MIN: Final = 10_000
 _PIECES_PER_SECOND: Final = 10
@@ -55,7 +56,7 @@ class Pacer:
         self._limits = limits
         self._turn = asyncio.Lock()
 
-    async def pieces(self, chunk: bytes) -> AsyncIterator[memoryview]:
+    async def pieces(self, chunk: Buffer) -> AsyncIterator[memoryview]:
         """Yield the pieces of `chunk`, each once it may be sent."""
         rest = memoryview(chunk)
         while rest:

@@ -1,0 +1,1 @@
+"""Tests of locations, backends, generations and verification, without a node."""

@@ -1,0 +1,199 @@
+"""Choosing, pruning and verifying generations, with damaged files and a full disk."""
+
+import asyncio
+
+import pytest
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.services.backup.generations import (
+    UNREADABLE_RUNS_MAX,
+    DataMissing,
+    choose,
+    set_retention,
+)
+from garage_lite.services.backup.opening import describe, open_repository
+from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
+from garage_lite.services.backup.repository.root import Generation, Root, Summary
+from garage_lite.services.backup.verify import check_generation
+from tests.services.backup.destinations.backups import (
+    ENCRYPTED,
+    FOLDER,
+    ME,
+    PLAIN,
+    back_up,
+    block,
+    blocks,
+    name_of,
+    path_holding,
+    read_back,
+    verified,
+)
+from tests.services.backup.round_trip import simulated
+from tests.services.backup.world import SimHost
+
+DAY = 86_400
+
+
+def made(at_ms, *problems):
+    return Generation(Summary(at_ms, "", "", 0, 0, 0, 0), [], 0, 0, problems=list(problems))
+
+
+def test_the_newest_generation_at_or_before_a_time_is_chosen():
+    found = (made(5000, "A loss"), made(1000), made(4000), made(2000))
+    root = Root("id", 1, ME.owner, Retention(), found)
+    assert [choose(root, at_ms=at) for at in (1000, 3999, 4000)] == [found[1], found[3], found[2]]
+    assert choose(root, partial=True) == choose(root, at_ms=9000, partial=True) == found[0]
+    assert choose(root, last_complete=True) == found[1]
+    with pytest.raises(DataMissing, match=r"newest backup is incomplete. A loss.*--last-complete"):
+        choose(root)
+    with pytest.raises(BackupFailed, match="oldest one is from 1970-01-01T00:00:01Z"):
+        choose(root, at_ms=999)
+    with pytest.raises(BackupFailed, match="no complete backup"):
+        choose(Root("id", 1, ME.owner, Retention(), found[:1]), last_complete=True)
+
+
+def stored_bytes(host):
+    return sum(map(len, host.contents(f"{FOLDER}/packs").values()))
+
+
+@simulated
+async def test_a_full_disk_drops_no_generation_until_the_owner_keeps_fewer():
+    host = SimHost()
+    kept = [[block(seed, 100_000)] for seed in range(3)]
+    for data in kept:
+        await back_up(host, data)
+    host.files.capacity = host.files.used_bytes()
+    with pytest.raises(DestinationFull, match="is full"):
+        await back_up(host, [block(9, 100_000)])
+    with pytest.raises(InvalidArgument, match="at least the last"):
+        await set_retention(host, PLAIN, ME, Retention(0, 1, 1, 1))
+    assert await read_back(host) == [set(data) for data in reversed(kept)]
+    assert len((await set_retention(host, PLAIN, ME, ONLY_THE_LAST)).generations) == 1
+    assert (await verified(host)).damage.count == 0 and stored_bytes(host) < 110_000
+    await back_up(host, [block(9, 100_000)])
+    assert await read_back(host) == [{block(9, 100_000)}]
+
+
+def alter(host, path, other):
+    host.files.rot(path, 100)
+
+
+def shorten(host, path, other):
+    host.write(path, host.read(path)[:200])
+
+
+def remove(host, path, other):
+    host.files.remove(path)
+
+
+def spoil(host, path, other):
+    host.files.spoil(path, 100)
+
+
+def swap(host, path, other):
+    host.write(path, host.read(other))
+
+
+@pytest.mark.parametrize("location", [PLAIN, ENCRYPTED], ids=["plain", "encrypted"])
+@pytest.mark.parametrize("harm", [alter, shorten, remove, spoil, swap])
+@simulated
+async def test_damage_is_named_spares_other_generations_and_is_repaired(harm, location):
+    host = SimHost()
+    await back_up(host, blocks(1), location)
+    await back_up(host, blocks(2), location)
+    path, other = [await path_holding(host, name_of(block(n)), location) for n in (2, 1)]
+    harm(host, path, other)
+    found = await verified(host, location)
+    assert (found.damage.blocks, found.damage.count, found.older_damage.count) == (1, 1, 0)
+    assert ("is missing" if harm is remove else path.removeprefix(f"{FOLDER}/")) in (
+        found.damage.named[0]
+    )
+    assert found.is_noted and (await describe(host, location)).damage_found
+    assert await read_back(host, location) == [set(), {block(1)}]
+    async with open_repository(host, location) as repository:
+        for generation, count in zip(repository.root.generations, (1, 0), strict=True):
+            assert (await check_generation(repository, generation, lambda _: None)).blocks == count
+    await back_up(host, blocks(2), location)
+    found = await verified(host, location)
+    assert (found.damage.named, found.advice, found.is_noted) == ([], [], False)
+    assert await read_back(host, location) == [{block(2)}, {block(2)}, {block(1)}]
+
+
+@simulated
+async def test_damage_that_no_run_can_repair_is_explained_and_noted_only_once():
+    host = SimHost()
+    await back_up(host, blocks(1, 2))
+    await back_up(host, blocks(2))
+    host.files.rot(await path_holding(host, name_of(block(1))), 100)
+    found = await verified(host)
+    assert found.is_noted and "The next run repairs" in found.advice[-1]
+    await back_up(host, blocks(2))
+    found = await verified(host)
+    assert (found.damage.count, found.older_damage.blocks, found.is_noted) == (0, 1, False)
+    assert "--partial" in found.advice[0] and "No run can repair" in found.advice[1]
+    assert await read_back(host) == [{block(2)}] * 3
+
+
+@simulated
+async def test_blocks_that_the_node_had_lost_are_not_damage():
+    host = SimHost()
+    await back_up(host, blocks(1), lost_blocks=1, problems=["Lost"])
+    host.files.remove(await path_holding(host, name_of(block(1))))
+    found = await verified(host)
+    assert (found.damage.count, found.problems) == (0, ["Lost"])
+
+
+@pytest.mark.parametrize("is_put_back", [False, True])
+@simulated
+async def test_unreadable_metadata_puts_pruning_off_but_not_for_ever(is_put_back):
+    host = SimHost()
+    await back_up(host, blocks(1))
+    await set_retention(host, PLAIN, ME, Retention(1, 2, 0, 0))
+    manifest = (await describe(host, PLAIN)).newest.manifest
+    path = await path_holding(host, bytes.fromhex(manifest[0]))
+    only_copy, saved = await path_holding(host, name_of(block(1))), host.read(path)
+    host.files.remove(path)
+    await asyncio.sleep(DAY)
+    for number in range(UNREADABLE_RUNS_MAX):
+        await back_up(host, blocks(10 + number))
+        assert host.files.exists(only_copy)
+        assert (await describe(host, PLAIN)).damage_found == (number == 0)
+    assert "can't be restored" in (await verified(host)).advice[0]
+    garbage = await path_holding(host, name_of(block(10)))
+    if is_put_back:
+        host.write(path, saved)
+    await back_up(host, blocks(20))
+    assert not host.files.exists(garbage)
+    found = await verified(host)
+    assert (found.damage.count, found.older_damage.metadata) == (0, not is_put_back)
+    if is_put_back:
+        assert await read_back(host) == [{block(20)}, {block(1)}]
+
+
+@simulated
+async def test_a_sample_reads_little_but_finds_missing_files_and_in_time_altered_ones(monkeypatch):
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 3000)
+    host, data = SimHost(), blocks(*range(12))
+    await back_up(host, data)
+    found = await verified(host, sample_bytes=6000)
+    assert found.damage.count == 0 and 6000 <= found.read_bytes < 12_000
+    paths = [await path_holding(host, name_of(each)) for each in data[:3]]
+    host.files.remove(paths[0])
+    shorten(host, paths[1], None)
+    assert (await verified(host, sample_bytes=1)).damage.blocks == 2
+    host.files.rot(paths[2], 100)
+    counts = {(await verified(host, sample_bytes=9000)).damage.blocks for _ in range(20)}
+    assert counts == {2, 3}
+
+
+@simulated
+async def test_a_damaged_index_file_loses_nothing_and_is_replaced():
+    host = SimHost()
+    await back_up(host, blocks(1))
+    (index,) = host.contents(f"{FOLDER}/indexes")
+    host.files.rot(index, 5)
+    assert (await verified(host)).damage.indexes == 1 and await read_back(host) == [{block(1)}]
+    await back_up(host, blocks(1))
+    assert (await verified(host)).damage.count == 0
