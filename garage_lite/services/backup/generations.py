@@ -194,7 +194,7 @@ async def prune_repository(
     """
     if repository.is_root_unsure:
         return False
-    await writer.flush()
+    await (writer.flush() if rewrite else writer.settle())
     generations = repository.root.generations
     damage = await mark(repository, generations)
     runs = [each.history.get(UNREADABLE_RUNS, 0) for each in generations]

@@ -158,11 +158,6 @@ class Repository:
         sequence = max(self.root.sequence, seen.sequence if seen.id == own else 0) + 1
         root = replace(root, id=own, sequence=sequence, owner=claimant.owner)
         data = await self.run(encode_root, root, self.keys, entropy.token)
-        if len(data) > ROOT_BYTES_MAX:
-            raise BackupFailed(
-                f"The list of generations in {self.location.address} has become too long. Keep"
-                " fewer generations."
-            )
         if await self.has_changed():
             raise BackupFailed(
                 f"The backup in {self.location.address} was changed by something else during this"

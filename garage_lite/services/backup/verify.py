@@ -15,7 +15,6 @@ from typing import Final
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup import format1
-from garage_lite.services.backup.format1 import stored_blocks as stored_blocks
 from garage_lite.services.backup.generations import mark, shown_time
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Location
@@ -41,7 +40,7 @@ class Damage:
     indexes: int = 0
     """The copies of the root, and the index files. Nothing is lost with them."""
     packs: int = 0
-    """The damaged packs, up to NAMED_MAX, whichever generation needs their content."""
+    """The damaged packs, up to NAMED_MAX."""
     named: list[str] = field(default_factory=list)
     """Descriptions of the first NAMED_MAX."""
 
@@ -104,8 +103,12 @@ async def verify(
         meter = _Meter(report, total + unconverted if sample_bytes is None else 0)
         damage = await _check_files(repository, meter, sample_bytes)
         newest, *older = await _check_generations(repository, meter)
-        damage.add(newest)
         older_damage = Damage()
+        for text, is_lacking in await _damaged_packs(repository):
+            affected = older_damage if is_lacking and not newest.count else damage
+            affected.packs += 1
+            affected.name(text)
+        damage.add(newest)
         for each in older:
             older_damage.add(each)
         if (damage.count or older_damage.count) and await _has_changed(repository):
@@ -117,7 +120,7 @@ async def verify(
         problems = generation.problems
         if generation.format1 and not (problems or generation.history or damage.metadata):
             problems = await _unsound_objects(repository, generation)
-        advice = _advice(root, older, is_repair_due=bool(damage.count))
+        advice = _advice(root, older, is_repair_due=bool(newest.count))
         is_encrypted = repository.keys.is_encrypting
     return Verified(
         root, damage, older_damage, advice, is_noted, problems, is_encrypted, meter.size
@@ -187,11 +190,30 @@ async def _check_files(repository: Repository, meter: _Meter, sample_bytes: int 
     else:
         await _check_sample(repository, meter, sample_bytes)
         await blobs.check(meter.advance, everything=False)
-    suspect = "SELECT kind, name FROM packs WHERE is_suspect LIMIT ?"
-    for kind, name in await blobs.scratch.query(suspect, NAMED_MAX):
-        damage.packs += 1
-        damage.name(f"{pack.path_of(kind, name)} is damaged or altered")
     return damage
+
+
+async def _damaged_packs(repository: Repository) -> list[tuple[str, bool]]:
+    """Describe the first damaged packs, and say whether a generation lacks a blob of each.
+
+    Pruning replaces the others. It keeps such a pack, because a later read may succeed.
+    """
+    scratch = repository.blobs.scratch
+    suspects = await scratch.query("SELECT id FROM packs WHERE is_suspect LIMIT ?", NAMED_MAX)
+    if suspects:
+        await mark(repository, repository.root.generations)
+
+    def describe(number: int) -> tuple[str, bool]:
+        statement = "SELECT kind, name, contents FROM packs WHERE id = ?"
+        kind, name, contents = scratch.db.execute(statement, [number]).fetchone()
+        is_lacking = any(
+            scratch.db.execute("SELECT 1 FROM needed WHERE blob = ?", [each.blob]).fetchone()
+            for each in pack.entries(contents)
+            if not repository.blobs.has(each.blob)
+        )
+        return f"{pack.path_of(kind, name)} is damaged or altered", is_lacking
+
+    return [await scratch.run(describe, number) for (number,) in suspects]
 
 
 async def _check_sample(repository: Repository, meter: _Meter, sample_bytes: int) -> None:

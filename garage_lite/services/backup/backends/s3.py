@@ -119,7 +119,7 @@ class S3Backend:
     async def check_empty(self) -> None:
         """Raise BackupFailed if the prefix begins with objects that are not those of a backup."""
         async with contextlib.aclosing(self.files("")) as pages:
-            for name, _ in await anext(pages, ()):
+            for name, _ in await anext(pages, None) or ():
                 if name not in ("", LOCK, DAMAGE_FOUND) and name_in(name) is None:
                     raise BackupFailed(
                         f"{self.address} is not a Garage Lite backup and is not empty (it holds"

@@ -122,18 +122,20 @@ async def test_damage_is_named_spares_other_generations_and_is_repaired(harm, lo
 
 
 @simulated
-async def test_damage_that_no_run_can_repair_is_explained_and_noted_only_once():
+async def test_damage_that_no_run_can_repair_is_explained_and_not_noted():
     host = SimHost()
     await back_up(host, blocks(1, 2))
     await back_up(host, blocks(2))
     host.files.rot(await path_holding(host, name_of(block(1))), 100)
     found = await verified(host)
-    assert found.is_noted and "The next run repairs" in found.advice[-1]
+    assert "is damaged or altered" in found.older_damage.named[0]
     await back_up(host, blocks(2))
     found = await verified(host)
     assert (found.damage.count, found.older_damage.blocks, found.is_noted) == (0, 1, False)
     assert "--partial" in found.advice[0] and "No run can repair" in found.advice[1]
     assert await read_back(host) == [{block(2)}] * 3
+    await back_up(host, blocks(2))
+    assert (await verified(host)).older_damage.count == 0
 
 
 @simulated

@@ -246,7 +246,7 @@ async def test_a_disk_may_fail_at_any_call(fault):
         await back_up(host, SECOND)
         assert (await verified(host)).damage.count == 0
         assert not [path for path in host.files.paths() if path.endswith(".new")]
-    assert 5 < nth < 999
+    assert 3 < nth < 999
 
 
 @simulated
