@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from typing import Any
 
+from garage_lite.cli.local.backup_location import location_of
 from garage_lite.cli.local.recovery import read_phrase
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
-from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.text.normalize import decode_or_guess, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
-from garage_lite.services.backup.folder import Folder
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.settings import saved_files
 
 
@@ -54,15 +56,32 @@ async def give_up(context: Context, api: Api) -> None:
     print("The key is no longer reported as missing. Its objects stay unreadable.")
 
 
+async def _keys_in_backup(context: Context, path: str) -> ClusterKeys:
+    """Return the keys of all generations. A damaged one is skipped if another has keys."""
+    from garage_lite.services.backup.generations import settings_of
+    from garage_lite.services.backup.opening import open_repository
+
+    host, keys, damage = Host(), ClusterKeys(), None
+    async with open_repository(host, await location_of(context, host, path)) as repository:
+        for generation in repository.root.generations:
+            try:
+                settings = await settings_of(repository, generation)
+            except BackupDamaged as error:
+                damage = error
+                continue
+            content = saved_files(settings).get(CLUSTER_KEYS_NAME, b"")
+            keys.add(decode_key_file(content, path).keys.secrets())
+    if damage is not None:
+        if not keys.ids():
+            raise CommandFailed(f"The backup in {path} is damaged: {damage.message}.")
+        print(printable(f"A generation was skipped, because {damage.message}."), file=sys.stderr)
+    return keys
+
+
 def _read_keys(context: Context, path: str) -> ClusterKeys:
     """Return the keys in a recovery kit, a backup folder or a key file."""
     if os.path.isdir(path):
-        folder, keys = Folder(LocalFiles(), os.path.abspath(path)), ClusterKeys()
-        with folder.explaining_errors():
-            generations = folder.finished_index().generations
-        for generation in generations:
-            content = saved_files(generation.settings).get(CLUSTER_KEYS_NAME, b"")
-            keys.add(decode_key_file(content, path).keys.secrets())
+        keys = asyncio.run(_keys_in_backup(context, path))
     else:
         content = read_file(path, 2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
         text, _ = decode_or_guess(content)

@@ -1,13 +1,17 @@
-"""Backup and restore of a single node: its metadata, blocks, key and settings.
+"""Backup and restore of a node or a cluster: its rows, blocks, keys and settings.
 
 The package reaches blocks only through the block store, and finds them by the references in the
 metadata, so a backup does not depend on how the block store arranges its files.
 
     repository/    the files of a backup, in any destination
-    format         the files of a backup folder
+    backends/      the kinds of destination
+    location       the address of a destination, and what opens it
+    roots          decides which root counts, and whether a node may replace it
+    opening        connects to a destination, locks it and opens its backup
+    format1        reads and converts the folders of format 1
+    generations    chooses a generation, and removes what none needs
     host           locks, mount points and file ownership
-    mounts         remembers which disk each backup folder was on
-    folder         reads and writes a backup folder; `describe` summarizes one
+    mounts         remembers each folder's disk, and each destination's last root
     settings       collects a node's key, configuration and secrets
     cluster_keys   collects and restores the cluster keys of SSE-S3
     history        decides whether a node's state may replace a backup
@@ -19,7 +23,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     staging        finds the rows that a generation keeps
     copying        copies the rows and blocks of a source
     create         adds a generation to a backup
-    verify         checks every file of a folder
+    verify         checks a backup, in full or by a sample
     destination    decides where a restore puts the node and its settings
     restore        checks a backup and an empty node, and restores the one into the other
     filling        writes a generation into the stores of that node
