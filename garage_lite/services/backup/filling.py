@@ -103,12 +103,8 @@ class Filling:
         if generation.format1 is not None:
             await extract_metadata(self._repository, generation, host.files, self._directory)
             await need_generations(self._repository, [generation])
-        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=self._log_file_bytes)
-        store = await MetadataStore.open(
-            host.files, self._directory, host.clock, host.entropy, options
-        )
-        async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_callback(store.close)
+        is_same_node = generation.format1 is None and not generation.members
+        async with self._open_store() as store:
             await store.raise_format()
             replica = Replica(store)
             state = NodeState(replica, host.clock)
@@ -119,20 +115,36 @@ class Filling:
             async with self._open_blocks(store, replica, state) as blocks:
                 is_resumed = await self._skip_present(store)
                 await self._copy_blocks(blocks)
-            await state.set(RESTORED_STATE, restored_state(generation, host.entropy.token(8)))
             # An interrupted restore of another generation may have left blocks that nothing needs.
             if self.missing_blocks or generation.lost_blocks or is_resumed:
                 await state.set(BLOCKS_LOST, b"\x01")
-            if generation.format1 is not None or generation.members:
-                return
-            await store.flush()
-        owner = self._repository.root.owner
-        is_owner = owner.node == self._plan.node.hex()
-        position = (
-            bytes.fromhex(owner.store) if is_owner else store.position[0],
-            generation.history.get("sequence", 0),
+            if is_same_node:
+                await store.flush()
+        if is_same_node:
+            await self._take_old_position(store.position[0])
+        async with self._open_store() as store:
+            restored = restored_state(generation, host.entropy.token(8))
+            await self._commit(store, {state_row(RESTORED_STATE): restored})
+
+    @contextlib.asynccontextmanager
+    async def _open_store(self) -> AsyncIterator[MetadataStore]:
+        host = self._host
+        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=self._log_file_bytes)
+        store = await MetadataStore.open(
+            host.files, self._directory, host.clock, host.entropy, options
         )
-        await self._repository.run(set_position, host.files, self._directory, *position)
+        try:
+            yield store
+        finally:
+            await store.close()
+
+    async def _take_old_position(self, new_id: bytes) -> None:
+        """The old id is unknown if the node has since joined a cluster, and another member has
+        written the backup."""
+        owner, sequence = self._repository.root.owner, self._generation.history.get("sequence", 0)
+        store_id = bytes.fromhex(owner.store) if owner.node == self._plan.node.hex() else new_id
+        files = self._host.files
+        await self._repository.run(set_position, files, self._directory, store_id, sequence)
 
     def _progress(self) -> None:
         total = max(self._done, self._generation.summary.blocks)

@@ -1,0 +1,46 @@
+"""Damages the packs of an unencrypted backup, and keeps an off-site backup in memory."""
+
+import contextlib
+from collections import Counter
+
+from tests.services.backup.world import FOLDER
+
+
+def pack_with(host, data, folder=FOLDER):
+    """Return the path of the pack that holds the start of incompressible data."""
+    (path,) = [path for path, file in host.contents(f"{folder}/packs").items() if data[:64] in file]
+    return path
+
+
+def damage(host, data, folder=FOLDER):
+    path = pack_with(host, data, folder)
+    host.files.rot(path, host.read(path).index(data[:64]))
+
+
+class Offsite:
+    address, is_offsite = "friend:ann", True
+
+    def __init__(self):
+        self.content, self.read_bytes = {}, Counter()
+
+    def connect(self):
+        return contextlib.nullcontext(self)
+
+    def largest_files(self):
+        return sorted(self.content, key=lambda name: -len(self.content[name]))
+
+    async def read(self, name, offset, length):
+        if name not in self.content:
+            return None
+        data = bytes(self.content[name][offset : offset + length])
+        self.read_bytes[name] += len(data)
+        return data
+
+    async def write(self, name, buffers):
+        self.content[name] = b"".join(buffers)
+
+    async def files(self, directory):
+        yield [(n, len(data)) for n, data in self.content.items() if n.startswith(f"{directory}/")]
+
+    async def remove(self, name):
+        self.content.pop(name, None)

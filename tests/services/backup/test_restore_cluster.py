@@ -1,0 +1,246 @@
+"""A cluster's backup becomes the first node of a new cluster."""
+
+import asyncio
+import base64
+import tomllib
+
+import pytest
+
+from garage_lite.core.errors import ObjectLocked
+from garage_lite.core.layout.roles import NodeRole
+from garage_lite.core.model.lifecycle import build_document
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
+from garage_lite.core.model.vault import VAULT_RULE
+from garage_lite.core.net.rpc.identity import load_node_key
+from garage_lite.core.store.settings import SharedSettings
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.destination import Destination, for_new_cluster, plan_restore
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.running import node_source
+from tests.services.backup.round_trip import simulated
+from tests.services.backup.varied_data import (
+    check_varied,
+    continue_varied,
+    doctor,
+    put,
+    read,
+    write_varied,
+)
+from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, ignore
+from tests.sim.harness.cluster import CAPACITY, Cluster
+from tests.sim.harness.loop import SimClock
+
+DAY_US = 86_400_000_000
+
+
+async def back_up(member):
+    """Return an empty machine with the backup that a member has made."""
+    host = SimHost(member.files)
+    host.clock = member.clock
+    host.files.make_directory("/usb")
+
+    async def note(*change):
+        pass
+
+    async def work(node):
+        async with node_source(host, node, "attic", "/node/meta", note) as source:
+            return await create(host, source, LOCATION, ignore)
+
+    assert (await member.run(work)).generation.problems == []
+    return host.new_machine()
+
+
+async def stop(cluster):
+    for member in cluster.up():
+        await member.stop()
+
+
+@simulated
+async def test_a_cluster_comes_back_on_one_node_that_can_grow_again():
+    old = Cluster(asyncio.get_running_loop(), 7, nodes=4)
+    await old.start()
+    written = await old.nodes[1].run(write_varied)
+    for name in ("events:0123", "router-ports", "cluster"):
+        await old.nodes[1].run(
+            lambda node, name=name: SharedSettings(node.tables, node.catalog).set(name, ["x"])
+        )
+    await old.nodes[3].stop()
+    host = await back_up(old.nodes[0])
+    await stop(old)
+
+    host.write(CONFIG_FILE, CONFIG.encode())
+    done = await host.restore()
+    assert len(done.generation.members) == 4 and done.node not in done.generation.members
+    assert doctor(host).reported == []
+    async with host.running() as running:
+        node = running.node
+        assert node.layout.history.nodes() == (node.key.node,) and node.key.node.hex() == done.node
+        assert node.layout.history.current.copies == 1 and not node.losses.open
+        assert {"events:0123", "router-ports", "cluster"} & {*node.catalog.settings("")} == {
+            "cluster"
+        }
+        await check_varied(node, written)
+        with pytest.raises(BackupFailed, match="another"):
+            await running.back_up()
+
+    new = Cluster(asyncio.get_running_loop(), 8, nodes=0, spare=8)
+    first, *added = new.nodes[5:]
+    first.files, first.key = host.files, load_node_key(host.files, "/node/meta")
+    for member in (first, *added):
+        await member.start()
+    await asyncio.sleep(10)
+
+    async def grow(node):
+        await node.layout.stage({one.id: NodeRole(str(one.number), CAPACITY) for one in added})
+        await node.layout.apply(2)
+
+    await first.run(grow)
+    await new.until(lambda: all(one.running.layout.history.floor == 2 for one in new.up()), 600)
+    await asyncio.sleep(120)
+    await first.stop()
+    await added[0].run(lambda node: check_varied(node, written))
+    await added[1].run(lambda node: continue_varied(node, written))
+    await stop(new)
+
+
+@simulated
+async def test_a_write_wins_over_versions_from_a_clock_that_was_ahead():
+    old = Cluster(asyncio.get_running_loop(), 7)
+    await old.start()
+    await old.nodes[1].run(lambda node: node.buckets.create(global_alias="files"))
+    old.nodes[1].clock.skew_us = 1800 * 10**6
+    await old.nodes[1].run(lambda node: put(node, "files", "k", b"old"))
+    host = await back_up(old.nodes[0])
+    await stop(old)
+    host.write(CONFIG_FILE, CONFIG.encode())
+    await host.restore()
+    async with host.running() as running:
+        await put(running.node, "files", "k", b"new")
+        assert await read(running.node, "files", "k") == b"new"
+
+
+class FastClock(SimClock):
+    """A clock on which days can pass without the simulation of every timer in between."""
+
+    passed_us = 0
+
+    def monotonic_us(self):
+        return super().monotonic_us() + self.passed_us
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@simulated
+async def test_a_vault_counts_only_the_days_on_which_a_node_ran(nodes):
+    old = Cluster(asyncio.get_running_loop(), 7, nodes=nodes, copies=nodes)
+    for member in old.nodes:
+        member.clock = FastClock()
+    await old.start()
+
+    async def fill(node):
+        made = await node.buckets.create(global_alias="vault", object_lock=True)
+        version = await put(node, "vault", "k", b"x")
+        await node.buckets.set_object_lock(made, DefaultRetention(LockMode.COMPLIANCE, 5))
+        rules = build_document([{"id": VAULT_RULE, "enabled": True, "abort_days": 7}])
+        await node.buckets.configure(made, {"lifecycle": rules})
+        await node.objects.delete(await node.catalog.find("vault"), b"k")
+        return version.version_id
+
+    version = await old.nodes[0].run(fill)
+    await asyncio.sleep(70)
+    await stop(old)
+    for member in old.nodes:
+        member.clock.skew_us += 10 * DAY_US
+        await member.start()
+    await asyncio.sleep(70)
+    for member in old.nodes:
+        member.clock.passed_us += 3 * DAY_US
+    await asyncio.sleep(70)
+    host = await back_up(old.nodes[0])
+    await stop(old)
+
+    host.clock = FastClock()
+    host.clock.skew_us = 30 * DAY_US
+    host.write(CONFIG_FILE, CONFIG.encode())
+    await host.restore()
+    async with host.running() as running:
+        node, vault = running.node, await running.node.catalog.find("vault")
+        with pytest.raises(ObjectLocked):
+            await node.objects.delete(vault, b"k", version)
+        host.clock.passed_us += int(2.1 * DAY_US)
+        await node.objects.delete(vault, b"k", version)
+
+
+OLD_SECRET = "5" * 64
+PEER = f"{'1' * 64}@192.0.2.1:3901"
+MEMBER = """\
+metadata_dir = "/node/meta"
+data_dir = "/node/data"
+replication_factor = 3
+data_replication_factor = 2
+block_size = 4096
+rpc_bind_addr = "[::]:3901"
+rpc_public_addr = "192.0.2.2:3901"
+{}
+[s3_api]
+s3_region = "home"
+
+[kubernetes_discovery]
+namespace = "garage"
+service_name = "garage"
+"""
+PEERS = f'rpc_secret = "{OLD_SECRET}"\nrpc_admission = "restored"\nbootstrap_peers = ["{PEER}"]\n'
+
+
+def member_settings(host, config, **more):
+    files = {"node_key": "k" * 64, "garage.toml": config, "rpc_secret_file": OLD_SECRET, **more}
+    settings = {
+        "kind": "file",
+        "config_file": CONFIG_FILE,
+        "paths": {"metadata_dir": "/node/meta", "data_dir": ["/node/data"]},
+        "files": {name: base64.b64encode(text.encode()).decode() for name, text in files.items()},
+    }
+    return for_new_cluster(host, settings)
+
+
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_the_new_settings_lead_to_no_old_member(has_joined):
+    host = SimHost()
+    host.write("/node/meta/rpc_secret", OLD_SECRET.encode())
+    if has_joined:
+        settings = member_settings(host, MEMBER.format(""), **{"joined.toml": PEERS})
+    else:
+        settings = member_settings(host, MEMBER.format(PEERS))
+    plan = plan_restore(host, settings, Destination())
+    assert tomllib.loads(plan.files[CONFIG_FILE].decode()) == {
+        "metadata_dir": "/node/meta",
+        "data_dir": "/node/data",
+        "replication_factor": "auto",
+        "block_size": 4096,
+        "rpc_bind_addr": "[::]:3901",
+        "rpc_admission": "explicit",
+        "rpc_secret_file": "/node/meta/rpc_secret",
+        "s3_api": {"s3_region": "home"},
+    }
+    assert len(plan.files["/node/meta/rpc_secret"].strip()) == 64
+    assert plan.files["/node/meta/joined.toml"] is None
+    written = b"".join(filter(None, plan.files.values()))
+    assert OLD_SECRET.encode() not in written and b"k" * 32 not in written
+
+
+@pytest.mark.parametrize(
+    ("line", "found"),
+    [
+        (f'rpc_secret = "{OLD_SECRET}"', "the old cluster's rpc_secret"),
+        ('rpc_secret_file = "/node/secret"', "the old cluster's rpc_secret"),
+        (f'bootstrap_peers = ["{PEER}"]', "bootstrap_peers"),
+    ],
+)
+def test_a_configuration_that_leads_to_a_cluster_is_refused(line, found):
+    host = SimHost()
+    host.write("/node/secret", f"{OLD_SECRET}\n".encode())
+    host.write(CONFIG_FILE, CONFIG.replace(f'rpc_secret = "{OLD_SECRET}"', line).encode())
+    settings = member_settings(host, MEMBER.format(PEERS))
+    with pytest.raises(BackupFailed, match=f"has {found}. Change that file"):
+        plan_restore(host, settings, Destination(CONFIG_FILE))
+    beside = plan_restore(host, settings, Destination(CONFIG_FILE, "/srv/x", may_leave_config=True))
+    assert beside.config_file == "/srv/x/garage.toml"
