@@ -141,8 +141,8 @@ class Staging:
                 return
             start = rows[-1][0] + b"\x00"
 
-    def _delete(self, place: str, prefix: bytes) -> None:
-        statement = f"DELETE FROM {place} WHERE key >= ? AND key < ?"
+    def _delete(self, place: str, column: str, prefix: bytes) -> None:
+        statement = f"DELETE FROM {place} WHERE {column} >= ? AND {column} < ?"
         self._db.execute(statement, (prefix, after_prefix(prefix)))
 
     # --- objects
@@ -172,8 +172,8 @@ class Staging:
         """Remove the resolved objects with this prefix."""
         yield from self.resolve(prefix, -1)
         for table in _NAMED_TABLES:
-            self._delete("named", with_table(table, prefix))
-        self._delete("broken", prefix)
+            self._delete("named", "key", with_table(table, prefix))
+        self._delete("broken", "name", prefix)
 
     def remove_bucket(self, bucket: BucketId) -> Iterator[None]:
         yield from self.remove(rowkeys.in_bucket(Table.OBJECT, bucket))

@@ -323,6 +323,7 @@ async def test_the_run_follows_the_data_to_other_nodes(moment):
 async def test_a_weaker_mode_reads_enough_replicas_or_says_that_it_cannot(mode):
     cluster = await started(mode=mode)
     reader = cluster.nodes[0]
+    await asyncio.sleep(1)
     cluster.isolate([0])
     await asyncio.sleep(30)
     await put(cluster.nodes[1], **OBJECTS)
