@@ -252,7 +252,7 @@ async def convert(repository: Repository, writer: BlobWriter) -> None:
 
 
 async def remove_unneeded(repository: Repository, generations: Sequence[Generation]) -> None:
-    """Remove the pieces that are neither these generations' metadata nor in the table `needed`."""
+    """Remove all pieces but these generations' metadata, and needed blocks that no pack has."""
     if repository.folder is None:
         return
     old = [each for each in generations if each.format1 is not None]
@@ -260,11 +260,10 @@ async def remove_unneeded(repository: Repository, generations: Sequence[Generati
     async for path, name in _pieces(repository, METADATA):
         if name is None or name.hex() not in metadata:
             await repository.backend.remove(path)
-    is_only_copy = (
-        "SELECT 1 FROM needed WHERE blob = ?1 AND NOT EXISTS (SELECT 1 FROM blobs WHERE blob = ?1)"
-    )
+    blobs, is_needed = repository.blobs, "SELECT 1 FROM needed WHERE blob = ?"
     async for path, name in _pieces(repository, BLOCKS):
-        if name is None or not await repository.blobs.scratch.query(is_only_copy, name):
+        is_kept = name is not None and await blobs.scratch.query(is_needed, name)
+        if name is None or not is_kept or (await blobs.find(name)).stored is not None:
             await repository.backend.remove(path)
     for top in (METADATA, BLOCKS):
         await repository.folder.remove_empty_directories(top)

@@ -38,6 +38,7 @@ from garage_lite.services.backup.repository.root import (
     encode_root,
 )
 from garage_lite.services.backup.repository.scratch import open_scratch
+from garage_lite.services.backup.roots import NoBackup
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.backends.s3 import S3Backend
@@ -53,10 +54,6 @@ __all__ = [
 ]
 
 _COPIES: Final = (ROOT, ROOT_COPY)
-
-
-class NoBackup(BackupFailed):
-    """The location holds no backup."""
 
 
 class _Destination:
@@ -178,11 +175,13 @@ class Repository:
 
     async def _write_copy(self, name: str, root: Root, data: bytes) -> None:
         """One copy is enough for the root to count, so its packs must not be pruned afterwards."""
+        self.is_root_unsure = True
         try:
             await self.backend.write(name, [data])
-        except BaseException as error:
-            self.is_root_unsure |= not isinstance(error, DestinationFull)
+        except DestinationFull:  # That may be the error of the sync after the rename.
+            self.is_root_unsure = await self.backend.read(name, 0, ROOT_BYTES_MAX) == data
             raise
+        self.is_root_unsure = False
         self._current = [*self._current, name] if root is self.root else [name]
         self.root, self._destination.copies[name] = root, data
 

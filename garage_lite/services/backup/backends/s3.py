@@ -15,6 +15,7 @@ from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.location import Claimant, Location, split_s3_address
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.roots import NoBackup
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
@@ -57,7 +58,8 @@ class S3Backend:
                     f"{self.address} is full: {error.message} Free some space there or raise its"
                     " quota."
                 ) from error
-            raise BackupFailed(f"Can't use {self.address}: {error.message}") from error
+            kind = NoBackup if isinstance(error, errors.BucketMissing) else BackupFailed
+            raise kind(f"Can't use {self.address}: {error.message}") from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         with self._explaining_errors():

@@ -1,6 +1,7 @@
 """Choosing, pruning and verifying generations, with damaged files and a full disk."""
 
 import asyncio
+import errno
 
 import pytest
 
@@ -9,19 +10,21 @@ from garage_lite.services.backup.generations import (
     UNREADABLE_RUNS_MAX,
     DataMissing,
     choose,
+    prune_repository,
     set_retention,
 )
-from garage_lite.services.backup.opening import describe, open_repository
+from garage_lite.services.backup.opening import claim_repository, describe, open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
-from garage_lite.services.backup.repository.root import Generation, Root, Summary
+from garage_lite.services.backup.repository.root import ROOT_COPY, Generation, Root, Summary
 from garage_lite.services.backup.verify import check_generation
 from tests.services.backup.destinations.backups import (
     ENCRYPTED,
     FOLDER,
     ME,
     PLAIN,
+    add_generation,
     back_up,
     block,
     blocks,
@@ -29,6 +32,7 @@ from tests.services.backup.destinations.backups import (
     path_holding,
     read_back,
     verified,
+    writer_of,
 )
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import SimHost
@@ -74,6 +78,25 @@ async def test_a_full_disk_drops_no_generation_until_the_owner_keeps_fewer():
     assert (await verified(host)).damage.count == 0 and stored_bytes(host) < 110_000
     await back_up(host, [block(9, 100_000)])
     assert await read_back(host) == [{block(9, 100_000)}]
+
+
+@simulated
+async def test_a_root_that_was_replaced_despite_an_error_keeps_its_packs():
+    host = SimHost()
+    await back_up(host, blocks(1))
+    old = host.read(f"{FOLDER}/{ROOT_COPY}")
+
+    def fail(call, path):
+        is_due = call == "sync_directory" and host.read(f"{FOLDER}/{ROOT_COPY}") != old
+        return errno.ENOSPC if is_due else 0
+
+    async with claim_repository(host, PLAIN, ME) as repository, writer_of(repository) as writer:
+        host.files.fail_if(fail)
+        with pytest.raises(DestinationFull):
+            await add_generation(repository, blocks(2))
+        host.files.fail_if(None)
+        assert not await prune_repository(repository, writer, rewrite=False)
+    assert await read_back(host) == [{block(2)}, {block(1)}]
 
 
 def alter(host, path, other):

@@ -8,11 +8,12 @@ from garage_lite.services.backup.backends import lease, s3
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
-from garage_lite.services.backup.opening import claim_repository, describe
+from garage_lite.services.backup.opening import NoBackup, claim_repository, describe
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from garage_lite.services.transfer.client.backoff import Backoff
+from tests.core.store.world import OPTIONS
 from tests.services.backup.destinations.backups import (
     ME,
     OTHER,
@@ -34,7 +35,8 @@ MEMBER = replace(OTHER, members=[ME.owner.node, OTHER.owner.node])
 @pytest.fixture
 async def w(tmp_path, monkeypatch):
     monkeypatch.setattr(s3, "BACKOFF", Backoff(attempts=3, first_s=0.001, longest_s=0.001))
-    async with S3World(tmp_path) as w, FaultyProxy(w.port) as w.proxy:
+    options = replace(OPTIONS, block_bytes=1 << 20)
+    async with S3World(tmp_path, options) as w, FaultyProxy(w.port) as w.proxy:
         w.machine = Host()
         address = normal_address(f"{w.proxy.url}/bucket/my box")
         w.location = Location(address, "correct horse", credentials=(w.key.id, w.key.secret))
@@ -58,6 +60,11 @@ async def test_generations_are_stored_encrypted_and_pruned(w):
     assert len(await contents(w, "packs")) == 2
     assert (await verified(w.machine, w.location)).damage.count == 0
     assert await w.backend.read(ROOT, 1 << 22, 10) == b""
+
+
+async def test_a_missing_bucket_holds_no_backup(w):
+    with pytest.raises(NoBackup, match="no such bucket"):
+        await describe(w.machine, replace(w.location, address=f"{w.proxy.url}/other"))
 
 
 async def test_temporary_failures_are_retried(w):
