@@ -160,10 +160,11 @@ def back_up_to_a_folder(page, folder):
     expect(destination).to_contain_text("Not encrypted")
     expect(destination).to_contain_text("Last successful backup:", **SLOW)
     destination.get_by_role("button", name="Change").click()
-    page.get_by_label("Weekly").fill("0")
+    for label, count in {"Latest": "1", "Daily": "0", "Weekly": "0", "Monthly": "0"}.items():
+        page.get_by_label(label).fill(count)
     look(page, "backup-settings")
     schedule(page)
-    expect(destination).to_contain_text("the latest 3 backups, 7 daily, 12 monthly")
+    expect(destination).to_contain_text("keeps the latest backup.")
     turn_off(page, destination)
 
 
@@ -349,7 +350,7 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
     def choose_the_server(secret):
         page.get_by_role("radio", name="S3 server").check()
         page.get_by_label("Address, with the bucket").fill(f" {node.endpoint}/offsite/home/ ")
-        page.get_by_label("Access key ID").fill(key.id)
+        page.get_by_label("Access key ID").fill(key.access_key)
         page.get_by_label("Secret access key").fill(secret)
 
     with opened(browser) as (page, watched):
@@ -362,9 +363,9 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             expect(page.get_by_text("one of its nodes should back it up")).to_be_visible()
             page.get_by_role("link", name="Backups", exact=True).click()
             press(page, "Set up backups")
-            choose_the_server(key.secret)
+            choose_the_server(key.secret_key)
             schedule(page)
-            expect(page.locator(".sheet")).to_contain_text(key.id)
+            expect(page.locator(".sheet")).to_contain_text(key.access_key)
             passphrase = read_and_confirm_the_sheet(page)
             expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
             page.goto("about:blank")
@@ -375,7 +376,7 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             press(page, "Next")
             expect(page.get_by_role("alert")).to_be_visible()
             look(page, "restore-server")
-            choose_the_server(key.secret)
+            choose_the_server(key.secret_key)
             press(page, "Next")
             enter_passphrase(page, passphrase)
             expect(page.get_by_text("becomes one new node")).to_be_visible()

@@ -2,9 +2,10 @@
 
     GET  /api/backup/places     for each scheduled folder, what is known about its disk
     GET  /api/backup/disks      {"volumes", "disks"}: file systems to use, and disks to format
-    POST /api/backup/schedule   {"password", "intervalSeconds", "encrypt", "passphrase"} and one of
-                                {"volume"}, {"disk", "confirmation"}, {"folder", "allowSameDisk"}
-                                and {"address", "accessKeyId", "secretAccessKey", "region"}
+    POST /api/backup/schedule   {"password", "intervalSeconds", "encrypt", "passphrase", "force"}
+                                and one of {"volume"}, {"disk", "confirmation"},
+                                {"folder", "allowSameDisk"} and
+                                {"address", "accessKeyId", "secretAccessKey", "region"}
     POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
     POST /api/backup/off        {"password", "destination"}; also unmounts its disk
 
@@ -140,7 +141,11 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
         raise bad_request("The interval must be between one minute and 366 days.")
     if backups.refusal is not None:
         raise AdminError("InvalidRequest", backups.refusal)
-    wanted = {"add": True, "intervalSeconds": interval_s}
+    wanted: dict[str, Any] = {
+        "add": True,
+        "intervalSeconds": interval_s,
+        "force": fields.get("force") is True,
+    }
     if passphrase := trim(str(fields.get("passphrase", ""))):
         wanted |= {"encrypt": True, "passphrase": passphrase}
     elif "address" in fields or fields.get("encrypt") is True:

@@ -27,21 +27,34 @@ const ServerFields = () => html`<div class="stack">
   <${Field} label=${t("key.region")} hint=${t("transfer.region_hint")} name="region" ...${VERBATIM} />
   <p class="hint">${t("destination.always_encrypted")}</p></div>`;
 
+/** Return `send`, which wraps a request, and a checkbox that appears once the node has refused the
+ * destination with a message that offers the option --force. */
+export function useForce() {
+  const [isOffered, setOffered] = useState(false);
+  const send = (pending) => pending.catch((error) => {
+    setOffered(error.message.includes("--force"));
+    throw error;
+  });
+  return [send, isOffered && html`<${Check} label=${t("destination.force")} hint=${t("destination.force_hint")} name="force" />`];
+}
+
 /** `added` gets the response of /api/backup/schedule. */
 export function AddDialog({ close, added }) {
   const result = useQuery(() => request("/api/backup/disks"), []);
   const [picked, setPicked] = useState(null);
   const [encrypt, setEncrypt] = useState(true);
   const [locked, setLocked] = useState(null); // the choice that turned out to hold an encrypted backup
+  const [send, forceField] = useForce();
   const { volumes = [], disks = [] } = result.data ?? {};
   const obstacle = (volume) => (volume.holdsData ? "backup.holds_data" : volume.isCurrent && "destination.in_use");
   // A disk that must be formatted is never preselected.
   const chosen = picked ?? volumes.find((each) => !obstacle(each))?.id ?? FOLDER;
   const disk = disks.find(({ id }) => id === chosen);
-  const submit = async ({ place, interval, allowSameDisk, ...fields }) => {
+  const submit = async ({ place, interval, allowSameDisk, force, ...fields }) => {
     const where = chosen === FOLDER ? { allowSameDisk: Boolean(allowSameDisk) } : chosen === SERVER ? {} : { [disk ? "disk" : "volume"]: chosen };
     try {
-      await added(await request("/api/backup/schedule", { body: { ...fields, ...where, encrypt, intervalSeconds: Number(interval) } }));
+      const body = { ...fields, ...where, encrypt, force: Boolean(force), intervalSeconds: Number(interval) };
+      await added(await send(request("/api/backup/schedule", { body })));
     } catch (error) {
       if (error.code !== "PassphraseRequired") throw error;
       setLocked(chosen);
@@ -67,5 +80,5 @@ export function AddDialog({ close, added }) {
       ${chosen !== SERVER && html`<${Check} label=${t("destination.encrypt")} hint=${t("destination.encrypt_hint")} checked=${encrypt} onChange=${(event) => setEncrypt(event.target.checked)} />`}
       ${chosen !== SERVER && !encrypt && html`<${Notice} kind="warn">${t("backup.private")}<//>`}
       ${locked === chosen && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}`}
-    <${IntervalField} /><${Password} autofocus=${false} /><//>`;
+    <${IntervalField} /><${Password} autofocus=${false} />${forceField}<//>`;
 }

@@ -6,7 +6,7 @@ import { toast } from "../../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { BandwidthFields, bandwidthOf, VERBATIM } from "../../transfer/server.js";
-import { IntervalField } from "./add.js";
+import { IntervalField, useForce } from "./add.js";
 import { contentsOf } from "./summary.js";
 
 const SUGGESTED = { last: 3, daily: 7, weekly: 4, monthly: 12 };
@@ -34,14 +34,15 @@ function Generations({ entry: { destination, generations: count, lastGood, lastE
 /** The dialog named "history" proposes the usual numbers instead of the current ones. */
 export function SettingsDialog({ entry, title, dialog, close, reload }) {
   const retention = dialog.name === "history" ? SUGGESTED : entry.retention;
+  const [send, forceField] = useForce();
   const submit = async (fields) => {
     const { accessKeyId, secretAccessKey } = fields;
     if (accessKeyId && !secretAccessKey && accessKeyId.trim() !== entry.accessKeyId) throw new Error(t("transfer.secret_needed"));
-    await change("SetBackupSchedule", {
-      destination: entry.destination, intervalSeconds: Number(fields.interval), ...bandwidthOf(fields),
+    await send(change("SetBackupSchedule", {
+      destination: entry.destination, intervalSeconds: Number(fields.interval), force: Boolean(fields.force), ...bandwidthOf(fields),
       retention: Object.fromEntries(PERIODS.map((period) => [period, Number(fields[period])])),
       ...(secretAccessKey && { accessKeyId, secretAccessKey }),
-    }, undefined, fields.password);
+    }, undefined, fields.password));
     await reload();
     toast(t("saved"));
   };
@@ -54,5 +55,5 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
     ${entry.kind !== "folder" && html`<${BandwidthFields} bandwidth=${entry.bandwidth} />`}
     ${entry.kind === "s3" && html`<${Field} label=${t("key.id")} name="accessKeyId" required defaultValue=${entry.accessKeyId} ...${VERBATIM} />
       <${Field} label=${t("key.secret")} hint=${t("transfer.secret_kept")} name="secretAccessKey" type="password" autocomplete="new-password" />`}
-    <${Password} autofocus=${false} /><//>`;
+    <${Password} autofocus=${false} />${forceField}<//>`;
 }
