@@ -33,11 +33,14 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.listing import generations_json
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import NoBackup, describe
 from garage_lite.services.backup.remote import running_node
+from garage_lite.services.backup.repository.backend import DestinationFull
+from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.scheduled import changed_retention
@@ -110,20 +113,37 @@ async def _create(
         context, host, values["dest"], encrypt=values["encrypt"], may_be_new=True
     )
     location = replace(location, bandwidth=bandwidth)
+    old = None
     if changes:
         with contextlib.suppress(NoBackup):
-            retention = changed_retention((await describe(host, location)).root, changes)
-    async with _source(context, host) as source:
-        created = await create(
-            host,
-            source,
-            location,
-            report,
-            force=values["force"],
-            check_all=values["verify"],
-            retention=retention if changes else None,
-        )
-    return location, created, [] if context.flags.rpc_host else list(source.claimant.directories)
+            old = (await describe(host, location)).root
+        retention = changed_retention(old, changes)
+
+    async def run(*, prune_first: bool) -> tuple[Location, Created, list[str]]:
+        async with _source(context, host) as source:
+            if prune_first:
+                await set_retention(host, location, source.claimant, retention)
+            created = await create(
+                host,
+                source,
+                location,
+                report,
+                force=values["force"],
+                check_all=values["verify"],
+                retention=retention if changes else None,
+            )
+        return location, created, [] if context.flags.rpc_host else [*source.claimant.directories]
+
+    try:
+        return await run(prune_first=False)
+    except DestinationFull:
+        if old is None or not _drops_generations(old, retention):
+            raise
+    return await run(prune_first=True)
+
+
+def _drops_generations(root: Root, retention: Retention) -> bool:
+    return replace(root, retention=retention).retained().generations != root.generations
 
 
 @contextlib.asynccontextmanager

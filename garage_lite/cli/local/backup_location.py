@@ -18,6 +18,7 @@ from garage_lite.core.text.normalize import printable, trim
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, is_remote, normal_address
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
+from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.units import parse_count
 
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
@@ -145,3 +146,5 @@ async def _is_encrypted(host: Host, location: Location) -> bool | None:
         return (await describe(host, replace(location, passphrase=None))).is_encrypted
     except NoBackup:
         return None
+    except BackupDamaged:  # The command reports it, and a run may repair it.
+        return location.encrypt

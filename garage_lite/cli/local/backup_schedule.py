@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -92,7 +93,8 @@ async def set_destination(context: Context, api: Api, request: Json) -> Json:
         found = await api.call("SetBackupSchedule", request, named=False)
     if found.get("usedGeneratedPassphrase"):
         show_passphrase(generated)
-        print(printable(f"Then type it back with: garage-lite backup confirm {address}") + "\n")
+        quoted = shlex.quote(address)
+        print(printable(f"Then type it back with: garage-lite backup confirm {quoted}") + "\n")
     return _of(found, address) or {**found["schedule"], "destination": address}
 
 

@@ -154,7 +154,7 @@ class HealthCondition:
         if self.detail.get(WENT_BACK):
             return "clock_went_back"
         if self.detail.get(TURNED_OFF):
-            return "backup_off"
+            return "backup_off_at" if "path" in self.detail else "backup_off"
         has_own_texts = self.kind in (ConditionKind.BACKUP_FAILED, ConditionKind.BACKUP_OVERDUE)
         is_named = has_own_texts and "destination" in self.detail
         return f"{self.kind.value}_at" if is_named else self.kind.value

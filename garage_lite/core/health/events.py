@@ -134,7 +134,7 @@ def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition
     path = condition.detail.get("path")
     if condition.kind not in BACKUP_KINDS or path in scheduled or (path is None and scheduled):
         return condition
-    return replace(condition, detail={"path": "?", **condition.detail, TURNED_OFF: True})
+    return replace(condition, detail={**condition.detail, TURNED_OFF: True})
 
 
 def _for_log(condition: HealthCondition) -> HealthCondition:

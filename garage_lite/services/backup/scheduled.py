@@ -6,7 +6,8 @@ Everything here raises GarageLiteError.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+import contextlib
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Final, NamedTuple
 
@@ -158,11 +159,12 @@ class Destination:
         """Return whether a verification has left a note of damage."""
         return await self._has_file(DAMAGE_FOUND)
 
-    async def check_present(self) -> None:
+    @contextlib.contextmanager
+    def _explaining_absence(self) -> Iterator[None]:
         """A scheduled run never starts a new backup, which could hide the loss of the old one."""
         address = self._location.address
         try:
-            await describe(self._host, self._location)
+            yield
         except NoBackup as error:
             raise BackupFailed(
                 f"The backup folder {address} is missing or empty. Connect and mount its disk."
@@ -175,7 +177,8 @@ class Destination:
     async def set_retention(self, retention: tuple[int, ...]) -> Root:
         host, location = self._host, self._location
         claimant = await node_claimant(host, self._node)
-        root = await set_retention(host, location, claimant, Retention(*retention))
+        with self._explaining_absence():
+            root = await set_retention(host, location, claimant, Retention(*retention))
         await self._remember(Seen(root.id, root.sequence, location.must_be_encrypted))
         return root
 
@@ -184,7 +187,8 @@ class Destination:
     ) -> tuple[Root, int]:
         """Return the new root and the bytes copied."""
         async with source as opened:
-            created = await create(self._host, opened, self._location, report, may_create=False)
+            with self._explaining_absence():
+                created = await create(self._host, opened, self._location, report, may_create=False)
         return created.root, created.copied_bytes
 
     async def verify(self, report: Callable[[Progress], None], *, sample: bool) -> Finding | None:

@@ -553,7 +553,6 @@ class BackupService:
 
     async def _back_up(self, address: str) -> None:
         destination = await self._open(await self.location(address))
-        await destination.check_present()
         if (schedule := self._scheduled(address)).is_retention_pending:
             # First, because this frees space on a destination that is full.
             root = await destination.set_retention(schedule.retention)

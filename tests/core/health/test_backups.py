@@ -1,29 +1,117 @@
-"""When a scheduled backup is due or overdue, and the conditions that this raises."""
+"""When a scheduled backup is due or overdue, how that is stored, and the conditions it raises."""
 
-from garage_lite.core.health.backups import BackupRecord, FailedRun, GoodBackup
-from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from dataclasses import replace
+
+import pytest
+
+from garage_lite.core.codec import decode, encode
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.health.backups import (
+    DESTINATIONS_MAX,
+    STATE_NAME,
+    BackupRecord,
+    FailedRun,
+    GoodBackup,
+    Verification,
+)
+from garage_lite.core.health.conditions import (
+    BackupObservation,
+    ConditionKind,
+    HealthCondition,
+    Observations,
+    conditions,
+)
+from garage_lite.core.health.events import (
+    HealthEvent,
+    Transition,
+    new_events,
+    newest_first,
+    still_open,
+)
+from garage_lite.web.admin.handlers.event_messages import sentence_of
 
 HOUR_MS = 3_600_000
 DAILY = BackupRecord().scheduled("/usb", 86_400, 0)
+FRIEND = "friend:paul"
+BOTH = BackupRecord().scheduled(FRIEND, 3600, 5).scheduled("/usb", 86_400, 0)
 
 
 def test_a_daily_backup_is_due_after_a_day_and_overdue_half_a_day_later():
-    assert DAILY.is_due(0)
-    record = DAILY.succeeded(GoodBackup(HOUR_MS, "/usb", 1, 1))
-    assert [record.is_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
-    assert [record.overdue_folder(hours * HOUR_MS) for hours in (37, 38)] == [None, "/usb"]
-    assert BackupRecord.decode(record.encode()) == record
+    assert DAILY.schedule.is_due(0)
+    schedule = DAILY.succeeded(GoodBackup(HOUR_MS, "/usb", 1, 1)).schedule
+    assert [schedule.is_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
+    assert [schedule.is_overdue(hours * HOUR_MS) for hours in (37, 38)] == [False, True]
 
 
 def test_only_the_scheduled_folder_counts_for_the_schedule():
     record = DAILY.failed("/usb", FailedRun(0, "unplugged"))
-    assert not record.is_due(HOUR_MS - 1) and record.is_due(HOUR_MS)
+    assert not record.schedule.is_due(HOUR_MS - 1) and record.schedule.is_due(HOUR_MS)
     record = record.succeeded(GoodBackup(40 * HOUR_MS, "/other", 1, 1))
-    assert record.failure is not None and record.is_overdue(40 * HOUR_MS)
+    assert record.schedule.failure is not None and record.schedule.is_overdue(40 * HOUR_MS)
     assert DAILY.failed("/other", FailedRun(0, "full")) == DAILY
 
 
-def test_failed_and_overdue_backups_are_conditions():
-    observed = Observations("a", 0, (), backup_error="unplugged", overdue_backup="/usb")
-    kinds = {each.kind for each in conditions(observed)}
-    assert kinds == {ConditionKind.BACKUP_FAILED, ConditionKind.BACKUP_OVERDUE}
+def test_only_an_offsite_backup_is_sampled_daily_also_if_the_clock_went_back():
+    record = BOTH.succeeded(GoodBackup(0, FRIEND, 1, 1)).succeeded(GoodBackup(0, "/usb", 1, 1))
+    assert [each.is_sample_due(0) for each in record.destinations] == [True, False]
+    sampled = record.changed(FRIEND, verification=Verification(HOUR_MS, None, True)).find(FRIEND)
+    assert [sampled.is_sample_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
+
+
+def test_only_a_single_folder_is_replaced_without_being_asked():
+    assert BOTH.replaced_by("/new", add=False) == "/usb"
+    assert BOTH.replaced_by("/new", add=True) is BOTH.replaced_by(FRIEND, add=False) is None
+    for record, address in ((BOTH, "friend:ann"), (BOTH.scheduled("/b", 60, 0), "/new")):
+        with pytest.raises(InvalidArgument, match="--add"):
+            record.replaced_by(address, add=False)
+    full = BackupRecord()
+    for number in range(DESTINATIONS_MAX):
+        full = full.scheduled(f"/{number}", 60, 0)
+    with pytest.raises(InvalidArgument, match="at most"):
+        full.replaced_by("/new", add=True)
+
+
+def test_the_row_of_a_single_folder_keeps_its_form_and_has_the_last_word():
+    record = BOTH.succeeded(GoodBackup(7, "/usb", 1, 2)).failed("/usb", FailedRun(9, "full"))
+    record = record.changed(FRIEND, verification=Verification(1, "x", True), is_encrypted=True)
+    rows = record.rows()
+    assert BackupRecord.load(rows.get) == record
+    single = [["/usb", 86_400, 0, 7, 0], [7, "/usb", 1, 2], [9, "full"]]
+    assert decode(rows[STATE_NAME], 1) == single
+    released = BackupRecord.load({STATE_NAME: rows[STATE_NAME]}.get)
+    assert released == record.without([FRIEND]) and released.schedule.suggests_history
+    for folder, addresses in ((None, [FRIEND]), (["/new", 60, 0, None, 3], [FRIEND, "/new"])):
+        changed = BackupRecord.load({**rows, STATE_NAME: encode(1, [folder, None, None])}.get)
+        assert [each.address for each in changed.destinations] == addresses
+
+
+def check(events, *backups):
+    """Run one health check, and return the sentences that it adds to the displayed events."""
+    seen = Observations("a", 0, (), backups=backups)
+    now_ms = 10 * len(events)
+    new = new_events(conditions(seen, still_open(events)), events, now_ms, seen)
+    events += new
+    return [sentence_of(event, "en") for event in newest_first(new)]
+
+
+def test_each_destination_has_its_own_alerts_and_turning_one_off_is_no_recovery():
+    events, usb = [], BackupObservation("/usb", "Unplugged.", is_overdue=True)
+    friend = BackupObservation(FRIEND, is_unconfirmed=True)
+    failed, overdue, unconfirmed = check(events, usb, friend)
+    assert "in /usb failed. Unplugged." in failed and "in /usb is overdue" in overdue
+    assert "not yet confirmed" in unconfirmed
+    (second,) = check(events, usb, replace(friend, error="Offline."))
+    assert "in friend:paul failed. Offline." in second
+    (off,) = check(events, replace(friend, error="Offline."))
+    assert off.endswith("in /usb was turned off.")
+    confirmed, recovered = check(events, BackupObservation(FRIEND))
+    assert confirmed.endswith("is confirmed.") and recovered.endswith("is no longer failing.")
+    assert newest_first(events + events) == newest_first(events)
+
+
+def test_a_failure_that_began_before_an_update_continues():
+    begun = HealthCondition(ConditionKind.BACKUP_FAILED, "a", {"name": "a", "reason": "Full."})
+    events = [HealthEvent(0, Transition.BEGUN, begun)]
+    assert check(events, BackupObservation("/usb", "Full.")) == []
+    (off,) = check(events)
+    assert off.endswith("was turned off.") and "?" not in off

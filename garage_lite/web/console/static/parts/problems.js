@@ -12,7 +12,7 @@ import { Notice } from "./status.js";
 function topic({ kind, detail }) {
   if (kind === "data_recovered" && detail?.backup) return "data_healed";
   if (detail?.wentBack) return "clock_went_back";
-  if (detail?.turnedOff) return "backup_off";
+  if (detail?.turnedOff) return detail.path ? "backup_off_at" : "backup_off";
   return detail?.destination && ["backup_failed", "backup_overdue"].includes(kind) ? `${kind}_at` : kind;
 }
 
