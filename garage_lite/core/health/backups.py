@@ -29,7 +29,7 @@ RETRY_SECONDS: Final = 3600
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
 SAMPLE_SECONDS: Final = 86_400
-"""Interval at which a sample of an off-site backup is read back."""
+"""Interval at which a sample of an off-site backup is read back. After an error, a quarter."""
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -144,8 +144,8 @@ class BackupSchedule(NamedTuple):
         if self.verification is None:
             return True
         at_ms, error, _ = self.verification
-        rule = Schedule(SAMPLE_SECONDS, retry_first_s=RETRY_SECONDS)
-        return rule.due_ms(now_ms, at_ms, at_ms, int(error is not None)) == now_ms
+        rule = Schedule(SAMPLE_SECONDS if error is None else SAMPLE_SECONDS // 4)
+        return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 
     @classmethod
     def unpack(cls, fields: list[Any]) -> BackupSchedule:

@@ -51,7 +51,9 @@ class Finding(NamedTuple):
 
     message: str
     is_damage: bool
-    """Whether the destination has lost or altered something."""
+    """Whether the destination has lost or altered something that the next run can repair."""
+    is_history_damaged: bool = False
+    """Whether older generations have lost data, which no run can repair."""
 
 
 def check_request(address: str, interval_s: int | None, options: ScheduleOptions) -> str:
@@ -203,7 +205,7 @@ class Destination:
             return Finding(f"The backup is damaged (files affected: {count}). {then}", True)
         if found.problems:
             return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
-        return Finding(" ".join(found.advice), False) if found.advice else None
+        return Finding(" ".join(found.advice), False, True) if found.advice else None
 
     async def generations(self) -> dict[str, Any]:
         return generations_json(await describe(self._host, self._location))

@@ -531,11 +531,14 @@ class BackupService:
     def _verification_job(self, address: str, *, sample: bool) -> Job:
         async def work() -> None:
             destination = await self._open(await self.location(address))
-            found = await destination.verify(self._report, sample=sample)
-            if found is not None and found.is_damage:  # it is alerted, and a run soon repairs it
+            last = self._scheduled(address).verification
+            if (found := await destination.verify(self._report, sample=sample)) is None:
+                return
+            # A failure is alerted, and a run follows soon. Lasting damage is alerted only once.
+            is_news = sample and (last is None or last.error != found.message[:_MESSAGE_CHARS_MAX])
+            if found.is_damage or (found.is_history_damaged and is_news):
                 await self._note_failure(address, found.message)
-            if found is not None:
-                raise BackupFailed(found.message)
+            raise BackupFailed(found.message)
 
         async def finish(state: JobState, error: str | None) -> None:
             if error is not None:
@@ -563,7 +566,7 @@ class BackupService:
             # The message is shortened, so the advice goes before the names of the objects.
             problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
             raise BackupFailed(f"The backup is incomplete. {problems}")
-        if schedule.verification is not None and schedule.verification.error is not None:
+        if (last := schedule.verification) and last.error is not None and not last.is_sample:
             await self._note_fields(address, verification=None)  # it describes an earlier state
         log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
 

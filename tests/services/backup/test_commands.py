@@ -4,17 +4,19 @@ import asyncio
 import json
 import os
 import re
+import signal
 import stat
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
-from blake3 import blake3
 
-from garage_lite.cli.local.backup import _showing_progress
+from garage_lite.cli.local.backup_output import showing_progress
 from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup import remote
-from garage_lite.services.backup.format import BackupFailed, block_path
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM
 from tests.release.nodes import request
@@ -35,24 +37,21 @@ def admin(machine, method, name, body=None):
 
 
 def stalled_run(machine, folder):
-    """Start a run, and return once it waits for a pipe that is in the place of a piece."""
+    """Start a run that takes minutes, and return once it copies."""
     running = subprocess.Popen(
-        [*PROGRAM, "-c", machine.config, "backup", "create", folder],
+        [*PROGRAM, "-c", machine.config, "backup", "create", folder, "--bandwidth", "10K"],
         stderr=subprocess.PIPE,
         text=True,
     )
-    assert any("Copying metadata" in line for line in running.stderr)
+    assert any("Copying" in line for line in running.stderr)
     return running
 
 
-def test_a_killed_command_or_node_ends_the_run(machine):
+def test_a_killed_command_ends_the_run(machine):
     folder, snapshot = machine.usb / "backup", machine.directory / "meta/backup-snapshot"
     machine.cli("backup", "create", str(folder))
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
-    machine.call("PUT", "new", bytes(5000))
-    pipe = folder / block_path(blake3(bytes(5000)).digest())
-    pipe.parent.mkdir(parents=True)
-    os.mkfifo(pipe)
+    machine.call("PUT", "new", os.urandom(2_000_000))
     refused = command("-c", machine.config, "backup", "create", machine.config)
     assert refused.returncode == 1 and "Not a directory" in refused.stderr
     with stalled_run(machine, folder) as running:
@@ -64,22 +63,71 @@ def test_a_killed_command_or_node_ends_the_run(machine):
             running.kill()
     until(lambda: not admin(machine, "GET", "GetBackupStatus")[1]["isRunning"])
     assert not snapshot.exists()
+    assert "0 objects" in command("backup", "verify", folder, check=True).stdout
+
+
+def test_a_killed_node_fails_the_command_and_removes_its_snapshot(machine):
+    folder, snapshot = machine.usb / "backup", machine.directory / "meta/backup-snapshot"
+    machine.call("PUT", "new", os.urandom(50_000))
     with stalled_run(machine, folder) as running:
         try:
+            running.send_signal(signal.SIGSTOP)
             machine.kill()
             machine.start()
-            writer = os.open(pipe, os.O_RDWR)
-            pipe.unlink()
-            os.close(writer)
+            running.send_signal(signal.SIGCONT)
             assert running.wait(60) == 1
         finally:
             running.kill()
     until(lambda: not snapshot.exists())
-    assert "0 objects" in command("backup", "verify", folder, check=True).stdout
+
+
+def test_a_node_imports_no_backup_engine_until_it_is_used(machine):
+    def has_sqlite():
+        return "sqlite3" in Path(f"/proc/{machine.process.pid}/maps").read_text()
+
+    assert "none" in machine.cli("backup", "status") and not has_sqlite()
+    machine.cli("backup", "create", str(machine.usb))
+    assert has_sqlite()
+    code = "import sys, garage_lite.server.listeners; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    loaded = {name.rpartition(".")[2] for name in modules if ".services.backup." in name}
+    assert loaded == {
+        *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
+        *("repository", "backend"),  # the errors
+    }
+
+
+def test_a_terminal_is_asked_for_the_passphrase_of_an_encrypted_backup_only(machine):
+    def typing(text, *words):
+        terminal, device = os.openpty()
+        with subprocess.Popen(
+            [*PROGRAM, "-c", machine.config, "backup", *words],
+            stdin=device,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            start_new_session=True,
+        ) as process:
+            assert process.stderr.read(10) == b"Passphrase"
+            os.write(terminal, text.encode() + b"\n")
+            output = b"".join(process.communicate(timeout=60)).decode()
+        os.close(terminal)
+        os.close(device)
+        return process.returncode, output
+
+    chosen = os.environ | {"GARAGE_BACKUP_PASSPHRASE": "My own "}
+    words = ("-c", machine.config, "backup", "create", machine.usb, "--encrypt")
+    assert "My own" not in command(*words, env=chosen, check=True).stdout
+    refused = command("backup", "list", machine.usb, stdin=subprocess.DEVNULL)
+    assert refused.returncode == 1 and "Set GARAGE_BACKUP_PASSPHRASE" in refused.stderr
+    code, output = typing("My own", "list", machine.usb)
+    assert code == 1 and "passphrase" in output
+    assert typing("My own ", "schedule", machine.usb)[0] == 0
+    (scheduled,) = machine.asked("GetBackupStatus")["destinations"]
+    assert scheduled["isEncrypted"] and scheduled["isPassphraseConfirmed"]
 
 
 def test_a_log_shows_the_progress_of_a_short_run(capsys):
-    with _showing_progress(Host()) as report:
+    with showing_progress(Host()) as report:
         for done in range(1001):
             report(Progress("blocks", done, 1000))
     assert {str(n) for n in range(0, 101, 10)} <= set(

@@ -6,11 +6,11 @@ import contextlib
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.health import backups
 from garage_lite.core.health.backups import SECRETS_NAME, PassphraseRequired, ScheduleOptions
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.repository import keys
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.service import TURN_SECONDS
 from tests.services.backup.repository.memory import Memory
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import FOLDER, SimHost, content
@@ -56,8 +56,11 @@ async def serving(host, box=None):
 
 async def run_all(service, address=None):
     service.run_now(address)
-    while service.is_running:
+    for _ in range(HOUR):
         await asyncio.sleep(1)
+        if not service.is_running:
+            return
+    pytest.fail("the backups did not end")
 
 
 @simulated
@@ -81,15 +84,16 @@ async def test_a_failing_destination_does_not_hold_up_the_others():
 
 
 @simulated
-async def test_a_slow_run_yields_and_then_finishes():
+async def test_a_slow_run_yields_and_then_finishes(monkeypatch):
+    monkeypatch.setattr("garage_lite.services.backup.service.TURN_SECONDS", (100, 200))
     host, box = SimHost(), Box()
     async with serving(host, box) as (node, service):
         await node.put(a=content(1))
-        box.pack_seconds = TURN_SECONDS[0] + 100
+        box.pack_seconds = 200
         await service.set_schedule(FRIEND, DAY, False, GENERATED)
         await asyncio.sleep(10)
         await service.set_schedule(FOLDER, DAY)
-        await asyncio.sleep(TURN_SECONDS[0] + 60)
+        await asyncio.sleep(160)
         friend, folder = service.record.destinations
         assert folder.good_ms and (friend.good_ms, friend.failure) == (None, None)
         assert service.state_of(FRIEND) == "running"
@@ -99,7 +103,8 @@ async def test_a_slow_run_yields_and_then_finishes():
 
 
 @simulated
-async def test_a_sample_finds_missing_data_and_the_next_run_repairs_it():
+async def test_a_sample_alerts_missing_data_and_a_lost_generation_only_once(monkeypatch):
+    monkeypatch.setattr(backups, "SAMPLE_SECONDS", 8 * MINUTE)
     host, box = SimHost(), Box()
     async with serving(host, box) as (node, service):
         await node.put(a=content(1))
@@ -109,10 +114,12 @@ async def test_a_sample_finds_missing_data_and_the_next_run_repairs_it():
         await asyncio.sleep(MINUTE)
         assert service.record.find(FRIEND).verification.is_sample
         assert "damaged" in service.observations()[0].error
-        await run_all(service)
-        await asyncio.sleep(MINUTE)
-        assert service.observations()[0].error is None
-        assert service.record.find(FRIEND).verification[1:] == (None, True)
+        for is_alerted in (True, False):
+            await run_all(service)
+            assert service.observations()[0].error is None
+            await asyncio.sleep(2 * MINUTE + 20)
+            assert "can't be restored" in service.record.find(FRIEND).verification.error
+            assert (service.observations()[0].error is not None) == is_alerted
 
 
 @simulated
@@ -139,6 +146,7 @@ async def test_a_destination_that_was_rolled_back_or_emptied_fails_until_it_is_f
 @simulated
 async def test_a_generated_passphrase_is_unconfirmed_until_it_is_typed_back():
     host = SimHost()
+    host.files.make_directory("/usr")
     other = ScheduleOptions(encrypt=True, generated_passphrase=OTHER_WORDS)
     async with serving(host) as (node, service):
         with pytest.raises(InvalidArgument, match="must be able to write"):
