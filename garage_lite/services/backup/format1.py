@@ -36,7 +36,7 @@ import re
 import struct
 from collections import deque
 from collections.abc import AsyncIterator, Collection, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 from zlib import crc32
 
 from garage_lite.core.block.format import StoredBlock, plain_content
@@ -44,7 +44,10 @@ from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.ports import Files, OpenMode
-from garage_lite.services.backup.repository.backend import BackupDamaged
+from garage_lite.services.backup.backends.folder import FolderBackend
+from garage_lite.services.backup.host import InThread
+from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
+from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import (
@@ -54,10 +57,6 @@ from garage_lite.services.backup.repository.root import (
     Summary,
     checksum_line,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.opening import Repository
-    from garage_lite.services.backup.repository.blobs import BlobWriter
 
 BLOCKS: Final = "blocks"
 METADATA: Final = "metadata"
@@ -71,6 +70,18 @@ _HEADER: Final = re.compile(
 _METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
 _PIECE_PATH: Final = re.compile(rf"(?:{BLOCKS}/[0-9a-f]{{2}}|{METADATA})/([0-9a-f]{{64}})(\.new)?")
+
+
+class Repository(Protocol):
+    """What this module needs of `opening.Repository`."""
+
+    root: Root
+    backend: Backend
+    folder: FolderBackend | None
+    blobs: Blobs
+    run: InThread
+
+    async def commit(self, root: Root) -> None: ...
 
 
 class Parts(NamedTuple):
