@@ -389,7 +389,7 @@ async def _write(size: int, copies: int, rounds: tuple[int, int, int]) -> Stored
         if size == 1:
             await site.first.backups.set_schedule(FOLDER, DAY, force=False)
             await site.first.back_up()
-            assert site.first.backups.record.failure is None
+            assert site.first.backups.record.schedule.failure is None
         else:
             await node.storage.keyring.mark_saved([r.id for r in node.storage.keyring.records()])
         await client.add("c", rounds[2])

@@ -20,6 +20,7 @@ import re
 import pytest
 
 from garage_lite.core.lsm.wal import PAGE_BYTES
+from garage_lite.services.backup.repository.pack import Kind, contents_at_end
 from tests.durability.damage_world import (
     DAY,
     EVERY_DELAY,
@@ -50,9 +51,12 @@ FILES = {
     "node-key": r"/node/meta/node_key",
     "cluster-keys": r"/node/meta/cluster_keys",
     "losses": r"/node/meta/losses",
-    "backup": rf"{FOLDER}/.+/.+",
-    "backup-index": rf"{FOLDER}/[^/]+",
+    "backup-data": rf"{FOLDER}/packs/.+",
+    "backup-metadata": rf"{FOLDER}/packs/.+",
+    "backup-index": rf"{FOLDER}/indexes/.+",
+    "backup-root": rf"{FOLDER}/[^/]+",
 }
+PACK_KINDS = {"backup-data": Kind.DATA, "backup-metadata": Kind.METADATA}
 REDUNDANCY = {"sstable-without-parity": PARITY_FILES, "manifest-without-copy": MANIFEST_COPY}
 """The files to remove first, because the data of release ee5fa55e does not have them."""
 DAMAGES = ("bit", "page", "truncation", "deletion")
@@ -102,6 +106,8 @@ def inflict(files: SimFiles, kind: str, damage: str, chance: random.Random) -> s
     used = {
         path: len(files.disk.file(path).content.rstrip(b"\0"))
         for path in matching(files, FILES[kind])
+        if kind not in PACK_KINDS
+        or contents_at_end(files.disk.file(path).content)[0] == PACK_KINDS[kind]
     }
     assert any(used.values()), f"there is no {kind}"
     (path,) = chance.choices(list(used), [size**0.5 for size in used.values()])
@@ -142,9 +148,9 @@ async def repair_backup(site: Site) -> None:
         machine.backups.verify_now()
 
     await machine.run(verify)
-    await site.until(lambda: machine.backups.verification is not None)
+    await site.until(lambda: machine.backups.record.schedule.verification is not None)
     await machine.back_up()
-    if (failure := machine.backups.record.failure) is not None:
+    if (failure := machine.backups.record.schedule.failure) is not None:
         assert "check_backup" in await machine.troubles()
         assert re.search("schedule again|new or empty folder", failure.message), failure.message
         machine.files.rename(FOLDER, "/usb/earlier")
@@ -167,6 +173,8 @@ async def sweep(size: int, kind: str, damage: str, seed: int, stored) -> None:
     await site.follow_troubles()
     if kind.startswith("backup"):
         await repair_backup(site)
+        found = await machine.host.verify()
+        assert not found.damage.count, found.damage.named
     if size == 1 and machine.backups.record.schedule is not None:
         await machine.back_up()
     await site.pass_time()

@@ -1,21 +1,42 @@
-"""Cuts the power after every write of a backup and of a restore."""
+"""Cuts the power after every write of a run, of pruning, of a conversion and of a restore."""
 
 import asyncio
+import json
 import os
+import zlib
+from dataclasses import asdict
 
 import pytest
+from blake3 import blake3
 
 from garage_lite.core.errors import DataDirError
 from garage_lite.node import RESTORE_MARKER
-from garage_lite.services.backup.format import BackupFailed
-from tests.services.backup.world import FOLDER, SimHost, content
+from garage_lite.services.backup.generations import set_retention, settings_of
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.repository import keys, pack, prune
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line
+from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
+OLDEST = {"kept": content(1, 1), "removed": content(4, 1)}
 OLD = {"kept": content(1, 1), "replaced": content(2, 1), "small": b"old"}
 NEW = {"kept": content(1, 1), "replaced": content(3), "small": b"new"}
-VARIANTS = 2 if os.environ.get("HYPOTHESIS_PROFILE") == "deep" else 1
+PLAIN, ENCRYPTED = Location(FOLDER), Location(FOLDER, "passphrase", encrypt=True)
+LAST_TWO = Retention(2, 0, 0, 0)
+IS_DEEP = os.environ.get("HYPOTHESIS_PROFILE") == "deep"
+VARIANTS = 2 if IS_DEEP else 1
 """Random mixtures of the unsynced changes after each write, besides all lost and all kept."""
+
+
+@pytest.fixture(autouse=True)
+def small_packs_and_fast_keys(monkeypatch):
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 2 * BLOCK_BYTES)
+    monkeypatch.setattr(keys, "KDF_PASSES", 1)
+    monkeypatch.setattr(keys, "KDF_KIB", 8)
 
 
 def distinct_crashes(files, seed):
@@ -34,47 +55,154 @@ def with_new_journal(host):
     return SimHost(SimFiles(host.files.disk.copy()), seed=3)
 
 
-async def objects_in_backup(host):
-    other = host.new_machine()
-    await other.restore()
-    return await other.objects()
+async def restored_generations(host, location):
+    """Return the objects of each generation, newest first."""
+    try:
+        generations = (await host.root(location)).generations
+    except BackupFailed:
+        assert not host.contents(f"{FOLDER}/packs"), "there are packs without a root"
+        return []
+    found = []
+    for generation in generations:
+        other = host.new_machine()
+        await other.restore(path=location, at_ms=generation.summary.made_ms)
+        found.append(await other.objects())
+    return found
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-def test_a_cut_backup_leaves_the_old_or_the_new_state(is_first):
-    async def prepare():
-        host = SimHost()
-        async with host.running() as node:
-            await node.put(**OLD)
-            if not is_first:
-                await node.back_up()
-            await node.put(**NEW)
-            await asyncio.sleep(700)
-        host = with_new_journal(host)
-        async with host.running() as node:
-            await node.back_up()
-        return host
-
+def check_every_cut(prepared, location, before, after):
+    """Each cut leaves the generations `before` or `after`, and the next run repairs the rest."""
     restored = {}
 
     async def check(host, is_last, kind):
-        backup = frozenset(host.contents("/usb").items())  # Many cuts differ only on the node.
-        try:
-            if backup not in restored:
-                restored[backup] = await objects_in_backup(host)
-            found = restored[backup]
-        except BackupFailed as error:
-            assert is_first and not is_last, f"{kind}: {error}"
-            found = None
-        assert found in ([NEW] if is_last else [None, OLD, NEW]), kind
+        files = {p: d for p, d in host.contents("/usb").items() if not p.endswith(".new")}
+        if (backup := frozenset(files.items())) not in restored:
+            restored[backup] = await restored_generations(host, location)
+        assert restored[backup] in ([after] if is_last else [before, after]), kind
+        await asyncio.sleep(3600)
         async with host.running() as node:
-            created = await node.back_up()
-        assert (await host.verify()).damage.count == 0, kind
-        assert len(host.contents(f"{FOLDER}/blocks")) == created.generation.summary.blocks == 3
-        return found
+            created = await node.back_up(path=location, retention=ONLY_THE_LAST)
+        assert created.generation.is_complete and created.generation.summary.blocks == 3, kind
+        assert (await host.verify(location)).damage.count == 0, kind
+        async with open_repository(host, location) as repository:
+            data = "SELECT count(*) FROM blobs JOIN packs ON id = pack WHERE kind = 0"
+            assert await repository.blobs.scratch.query(data) == [(3,)], kind
+        names = {path.split("/")[3] for path in host.contents(FOLDER)}
+        assert names == {ROOT, ROOT_COPY, "packs", "indexes"}, kind
 
-    outcomes = [run(check(*each)) for each in distinct_crashes(run(prepare()).files, 1)]
-    assert NEW in outcomes and (None if is_first else OLD) in outcomes
+    # Many cuts differ only on the node or in an unfinished file. By default, one of them is taken.
+    cuts = {}
+    for number, cut in enumerate(distinct_crashes(prepared.files, 1)):
+        files = cut[0].contents("/usb").items()
+        state = frozenset((path, path.endswith(".new") or data) for path, data in files)
+        cuts.setdefault(number if IS_DEEP else (state, cut[1]), cut)
+    for cut in cuts.values():
+        run(check(*cut))
+    assert before in restored.values() and after in restored.values()
+
+
+async def with_history(location, *states):
+    """Return a stopped node that has backed up these states, and now holds NEW."""
+    host = SimHost()
+    async with host.running() as node:
+        for state in (*states, NEW):
+            for key in (await node.objects()).keys() - state.keys():
+                await node.delete(key)
+            await node.put(**state)
+            await asyncio.sleep(700 if state is NEW else 1)
+            if state is not NEW:
+                await node.back_up(path=location, retention=LAST_TWO)
+    return host
+
+
+async def after_a_run(host, location):
+    host = with_new_journal(host)
+    async with host.running() as node:
+        await node.back_up(path=location)
+    return host
+
+
+def test_a_cut_first_run_leaves_nothing_or_the_new_state():
+    async def prepare():
+        return await after_a_run(await with_history(PLAIN), PLAIN)
+
+    check_every_cut(run(prepare()), PLAIN, [], [NEW])
+
+
+def test_a_cut_run_that_prunes_leaves_every_generation_of_the_old_or_the_new_root():
+    async def prepare():
+        host = await with_history(ENCRYPTED, OLDEST, OLD)
+        packs = set(host.contents(f"{FOLDER}/packs"))
+        host = await after_a_run(host, ENCRYPTED)
+        assert len(packs - set(host.contents(FOLDER))) >= 2, "no pack was rewritten"
+        return host
+
+    check_every_cut(run(prepare()), ENCRYPTED, [OLD, OLDEST], [NEW, OLD])
+
+
+def test_a_cut_change_of_the_retention_leaves_the_old_or_the_new_generations(monkeypatch):
+    async def prepare():
+        host = await with_history(PLAIN, OLDEST, OLD)
+        async with host.running() as node, node.service.source() as source:
+            claimant = source.claimant
+        host = with_new_journal(host)
+        with monkeypatch.context() as patch:
+            patch.setattr(prune, "SMALL_FILES_MAX", 1)  # Packs and index files are merged too.
+            await set_retention(host, PLAIN, claimant, ONLY_THE_LAST)
+        assert len(host.contents(f"{FOLDER}/indexes")) == 1
+        return host
+
+    check_every_cut(run(prepare()), PLAIN, [OLD, OLDEST], [OLD])
+
+
+async def with_folder_of_a_release():
+    """Return a stopped node that holds NEW, and has OLD in a folder of format 1."""
+    host, model = SimHost(), Location("/usb/model")
+    async with host.running() as node:
+        await node.put(**OLD)
+        created = await node.back_up(path=model)
+    async with open_repository(host, model) as repository:
+        settings = await settings_of(repository, created.generation)
+    for path in host.contents(model.address):
+        host.files.remove(path)
+
+    def piece(directory, data):
+        name, stored = blake3(data).hexdigest(), b"\0" + data
+        path = f"{FOLDER}/{directory.format(name[:2])}/{name}"
+        host.write(path, zlib.crc32(stored).to_bytes(4, "little") + stored)
+        return name
+
+    blocks = sorted(piece("blocks/{}", OLD[key]) for key in ("kept", "replaced"))
+    size = (BLOCK_BYTES + 5).to_bytes(4, "little")
+    generation = {
+        **asdict(created.generation),
+        "settings": {**settings, "history": created.generation.history},
+        "block_list": [piece("metadata", b"".join(bytes.fromhex(b) + size for b in blocks))],
+        "metadata": {
+            name: [piece("metadata", data)] if data else []
+            for path, data in host.contents("/node/meta/metalog").items()
+            if (name := path.rpartition("/")[2]).startswith(("log-", "segment-", "sequence-"))
+            or name == "manifest"
+        },
+    }
+    header = "garage-lite backup\nformat 1\nnode {}\nstore {}\n".format(*created.root.owner)
+    body = json.dumps([generation]).encode() + b"\n"
+    for name in (ROOT, ROOT_COPY):
+        host.write(
+            f"{FOLDER}/{name}", header.encode() + checksum_line(header.encode(), body) + body
+        )
+    async with host.running() as node:
+        await node.put(**NEW)
+        await asyncio.sleep(700)
+    return host
+
+
+def test_a_cut_conversion_leaves_the_state_of_the_release_or_the_new_one(monkeypatch):
+    async def prepare():
+        return await after_a_run(await with_folder_of_a_release(), PLAIN)
+
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
+    check_every_cut(run(prepare()), PLAIN, [OLD], [NEW])
 
 
 @pytest.mark.parametrize("was_started", [False, True])
