@@ -1,11 +1,23 @@
-"""Measures the peak memory and CPU time of backup and restore with many small objects.
+"""Measures encrypted backups against their targets.
 
-python -m tests.bench.backup DIRECTORY OBJECTS...
+    python -m tests.bench.backup DIRECTORY cpu --megabytes 1000
+    python -m tests.bench.backup DIRECTORY link --megabytes 400
+    python -m tests.bench.backup DIRECTORY scale --objects 100000 1000000
+
+cpu     a first backup and a full restore of 200 KB objects take at most restic's CPU time
+link    a backup to a friend over 200 ms and 50 Mbps uses 85 % of the link
+scale   the node stays within 128 MiB, and the time grows linearly; and a run after 1 % of the
+        objects changed sends at most 1.3 times their bytes, plus 5 MB
+
+DIRECTORY must not exist, and is removed afterwards.
 """
 
+import argparse
 import asyncio
+import contextlib
 import os
-import re
+import random
+import resource
 import shutil
 import subprocess
 import sys
@@ -19,79 +31,218 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
+from tests.bench.report import AnonymousPeak, Processes
 from tests.core.store.world import Bytes
-from tests.process import PROGRAM, NodeProcess
+from tests.process import PROGRAM, NodeProcess, free_ports
+from tests.waiting import until
 
-OBJECT_BYTES = 4000
+LARGE_BYTES = 200_000
+SMALL_BYTES = 4000
 """Too large to be stored inline, so every object has a block."""
+LINK_MBPS = 50
+PASSPHRASES = dict.fromkeys(("GARAGE_BACKUP_PASSPHRASE", "RESTIC_PASSWORD"), "of a benchmark")
 
 
-async def fill(node, numbers):
+def new_node(directory):
+    directory.mkdir()
+    return NodeProcess(directory)
+
+
+def fill(node, numbers, size, files=None):
+    """Store random objects in a stopped node, and the same in the directory `files`."""
     config = load(str(node.config), GlobalFlags())
     platform = Platform(LocalFiles(), SystemClock(), SystemEntropy())
     key = load_or_create_node_key(platform.files, config.metadata_dir, platform.entropy)
-    async with running_node(config, key, platform) as running:
-        await running.layout.use_single_node(1 << 40)
-        if not running.catalog.buckets():
-            await running.buckets.create(global_alias="bench")
-        bucket = running.catalog.resolve("bench")
+    numbers = iter(numbers)
 
-        async def put_some():
-            for number in numbers:
-                body = Bytes(os.urandom(OBJECT_BYTES))
-                await running.objects.put(PutRequest(bucket, b"%d" % number, body))
+    async def put_some(running, bucket):
+        for number in numbers:
+            name, content = f"object-{number:08}", os.urandom(size)
+            await running.objects.put(PutRequest(bucket, name.encode(), Bytes(content)))
+            if files is not None:
+                (files / name).write_bytes(content)
 
-        await asyncio.gather(*(put_some() for _ in range(32)))
+    async def put_all():
+        async with running_node(config, key, platform) as running:
+            await running.layout.use_single_node(1 << 40)
+            if not running.catalog.buckets():
+                await running.buckets.create(global_alias="bench")
+            bucket = running.catalog.resolve("bench")
+            await asyncio.gather(*(put_some(running, bucket) for _ in range(32)))
+
+    asyncio.run(put_all())
 
 
-def anonymous_mib(process):
-    found = re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
-    return int(found[1]) // 1024 if found else 0
+@contextlib.contextmanager
+def started(node):
+    node.start()
+    try:
+        yield
+        node.stop()
+    finally:
+        node.kill()
 
 
-def measure(name, node, *words):
-    """Run a command, and sample its anonymous memory and the node's."""
-    quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    before = os.times()
-    with subprocess.Popen([*PROGRAM, "-c", node.config, "backup", *words], **quiet) as command:
-        peaks = dict.fromkeys(filter(None, (command, node.process)), 0)
-        while command.poll() is None:
-            peaks = {process: max(peak, anonymous_mib(process)) for process, peak in peaks.items()}
-            time.sleep(0.02)
-    assert command.returncode == 0, name
-    after = os.times()
-    cpu = (
-        after.children_user + after.children_system - before.children_user - before.children_system
+def measure(name, command, node=None):
+    """Run a command, and return the CPU time that it and a running node took together."""
+    server = Processes([node.process.pid] if node else [])
+    before, began = _children_cpu() + server.cpu_seconds(), time.monotonic()
+    with subprocess.Popen(
+        command, env=os.environ | PASSPHRASES, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as process:
+        peaks = [AnonymousPeak(Processes([process.pid])), AnonymousPeak(server)]
+        for peak in peaks:
+            peak.start()
+        output, _ = process.communicate()
+    for peak in peaks:
+        peak.done.set()
+        peak.join()
+    assert process.returncode == 0, output.decode()
+    cpu = _children_cpu() + server.cpu_seconds() - before
+    in_node = f", node {peaks[1].mib:.0f} MiB" if node else ""
+    print(
+        f"  {name}: {time.monotonic() - began:.1f} s, {cpu:.2f} s of CPU,"
+        f" command {peaks[0].mib:.0f} MiB{in_node}",
+        flush=True,
     )
-    in_node = f", node {peaks[node.process]} MiB" if node.process else ""
-    print(f"  {name}: command {peaks[command]} MiB and {cpu:.1f} s of CPU{in_node}", flush=True)
+    return cpu
 
 
-def main(directory, counts):
-    for name in ("node", "restored"):
-        (directory / name).mkdir(parents=True)
-    node, restored = NodeProcess(directory / "node"), NodeProcess(directory / "restored")
-    node.config.write_text(f"data_fsync = false\n{node.config.read_text()}")
-    folder, stored = directory / "backup", 0
-    for count in counts:
-        asyncio.run(fill(node, iter(range(stored, count))))
-        stored = count
-        node.start()
+def _children_cpu():
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def backup(node, *words):
+    return [*PROGRAM, "-c", node.config, "backup", *words]
+
+
+def scheduled_backup(node, destination):
+    """Let the node itself make a first backup, and return the time that it took."""
+    server, began = Processes([node.process.pid]), time.monotonic()
+    before, peak = server.cpu_seconds(), AnonymousPeak(server)
+    peak.start()
+    subprocess.run(
+        backup(node, "schedule", destination, "--encrypt"),
+        env=os.environ | PASSPHRASES,
+        stdout=subprocess.DEVNULL,
+        check=True,
+    )
+    while (status := node.asked("GetBackupStatus")["destinations"][0])["lastGood"] is None:
+        assert status["lastError"] is None, status["lastError"]
+        time.sleep(0.5)
+    seconds, cpu = time.monotonic() - began, server.cpu_seconds() - before
+    peak.done.set()
+    peak.join()
+    print(
+        f"  scheduled backup: {seconds:.1f} s, {cpu:.2f} s of CPU, node {peak.mib:.0f} MiB",
+        flush=True,
+    )
+    return seconds, cpu
+
+
+def compare_cpu(directory, asked):
+    node, restored = new_node(directory / "node"), new_node(directory / "restored")
+    files, folder = directory / "files", directory / "backup"
+    files.mkdir()
+    count = asked.megabytes * 10**6 // LARGE_BYTES
+    fill(node, range(count), LARGE_BYTES, files)
+    restic = ["restic", "--quiet", "--repo", directory / "restic", "--cache-dir", directory / "c"]
+    subprocess.run([*restic, "init"], env=os.environ | PASSPHRASES, check=True, capture_output=True)
+    cpu = {"restic backup": measure("restic backup", [*restic, "backup", files])}
+    target = ["--target", directory / "restic-restored"]
+    cpu["restic restore"] = measure("restic restore", [*restic, "restore", "latest", *target])
+    with started(node):
+        cpu["backup"] = measure("backup", backup(node, "create", folder, "--encrypt"), node)
+        _, cpu["scheduled backup"] = scheduled_backup(node, directory / "scheduled")
+    cpu["restore"] = measure("restore", backup(restored, "restore", folder))
+    for name, seconds in cpu.items():
+        print(f"{name}: {seconds * 1e9 / (count * LARGE_BYTES):.1f} CPU-s/GB")
+
+
+@contextlib.contextmanager
+def behind_slow_link(node):
+    """Make a stopped node publish the address of a proxy that delays and limits its links."""
+    text, (port,) = node.config.read_text(), free_ports(1)
+    line = next(each for each in text.splitlines() if each.startswith("rpc_public_addr"))
+    node.config.write_text(text.replace(line, f'rpc_public_addr = "127.0.0.1:{port}"'))
+    addresses = f"127.0.0.1:{port}", line.split('"')[1]
+    command = [sys.executable, "-m", "tests.bench.link_proxy", *addresses, f"--mbps={LINK_MBPS}"]
+    with subprocess.Popen([*command, "--delay-ms=100"]) as proxy:
         try:
-            print(f"{count} objects; the idle node has {anonymous_mib(node.process)} MiB")
-            measure("first backup", node, "create", folder)
-            measure("second backup", node, "create", folder)
-            node.cli("backup", "schedule", str(folder))
-            measure("scheduled backup", node, "run")
-            node.cli("backup", "schedule", "--off")
-            node.stop()
+            yield
         finally:
-            node.kill()
-        measure("verify", node, "verify", folder)
-        measure("restore", restored, "restore", folder)
-        for path in (folder, restored.directory / "meta", restored.directory / "data"):
+            proxy.terminate()
+
+
+def use_link(directory, asked):
+    guest, host = new_node(directory / "guest"), new_node(directory / "host")
+    count = asked.megabytes * 10**6 // LARGE_BYTES
+    fill(guest, range(count), LARGE_BYTES)
+    fill(host, (), 0)
+    with behind_slow_link(host), behind_slow_link(guest), started(host), started(guest):
+        code = host.asked("InviteFriend", {"name": "guest", "space": 10**7 * asked.megabytes})
+        guest.asked("AddFriend", {"code": code["code"], "name": "host"})
+        until(lambda: guest.asked("ListFriends")[0]["state"] == "online")
+        seconds, _ = scheduled_backup(guest, "friend:host")
+    share = count * LARGE_BYTES * 8 / seconds / (LINK_MBPS * 1e6)
+    assert share < 1, "the backup did not go through the proxy"
+    print(
+        f"the objects' bytes used {share:.0%} of the link, from the command to the end of the run"
+    )
+
+
+def change_some(node, folder, count):
+    """Replace 1 % of a stopped node's objects, and measure the next scheduled run."""
+
+    def files():
+        found = ((path, path.stat()) for path in folder.rglob("*") if path.is_file())
+        return {(path, each.st_mtime_ns, each.st_size) for path, each in found}
+
+    before, changed = files(), count // 100 * SMALL_BYTES
+    fill(node, random.sample(range(count), count // 100), SMALL_BYTES)
+    with started(node):
+        measure("run after a change of 1 %", backup(node, "run"), node)
+    sent = sum(size for _, _, size in files() - before)
+    print(
+        f"  {changed / 1e6:.2f} MB changed, and {sent / 1e6:.2f} MB were written;"
+        f" the target is {1.3 * changed / 1e6 + 5:.2f} MB"
+    )
+
+
+def scale(directory, asked):
+    for count in asked.objects:
+        print(f"{count} objects", flush=True)
+        node, restored = new_node(directory / "node"), new_node(directory / "restored")
+        folder = directory / "backup"
+        fill(node, range(count), SMALL_BYTES)
+        with started(node):
+            scheduled_backup(node, folder)
+        for _ in range(asked.runs):
+            change_some(node, folder, count)
+        measure("restore", backup(restored, "restore", folder))
+        for path in (folder, node.directory, restored.directory):
             shutil.rmtree(path)
 
 
+def main():
+    loads = {"cpu": compare_cpu, "link": use_link, "scale": scale}
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("loads", nargs="+", choices=loads)
+    parser.add_argument("--megabytes", type=int, default=1000, help="for cpu and link")
+    parser.add_argument("--objects", type=int, nargs="+", default=[100_000], help="of 4 KB each")
+    parser.add_argument("--runs", type=int, default=1, help="how often 1 %% of them change")
+    asked = parser.parse_args()
+    for name in asked.loads:
+        asked.directory.mkdir(parents=True)
+        try:
+            loads[name](asked.directory.absolute(), asked)
+        finally:
+            shutil.rmtree(asked.directory)
+
+
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).absolute(), [int(count) for count in sys.argv[2:]])
+    main()
