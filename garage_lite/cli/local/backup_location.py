@@ -100,6 +100,10 @@ def show_passphrase(passphrase: str) -> None:
     print("nothing can be restored without it.", flush=True)
 
 
+def warn_unencrypted(address: str) -> None:
+    print_warning(f"{PASSPHRASE_VARIABLE} is set, but the backup in {address} is not encrypted.")
+
+
 async def location_of(
     context: Context, host: Host, text: str, *, encrypt: bool = False, may_be_new: bool = False
 ) -> Location:
@@ -132,9 +136,7 @@ async def location_of(
         passphrase = location.passphrase or ask_passphrase(address)
         location = replace(location, passphrase=passphrase, encrypt=True)
     elif location.passphrase is not None and not location.encrypt:
-        print_warning(
-            f"{PASSPHRASE_VARIABLE} is set, but the backup in {address} is not encrypted."
-        )
+        warn_unencrypted(address)
     return location
 
 

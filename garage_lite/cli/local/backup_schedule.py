@@ -13,6 +13,7 @@ from garage_lite.cli.local.backup_location import (
     given_passphrase,
     given_retention,
     show_passphrase,
+    warn_unencrypted,
 )
 from garage_lite.cli.local.backup_output import (
     print_generations,
@@ -56,6 +57,8 @@ async def schedule(context: Context, api: Api) -> None:
         duration = _INTERVALS.get(every.lower(), every)
         request["intervalSeconds"] = parsed(parse_duration_ms, duration, "--every: ") // 1000
     found = await set_destination(context, api, request)
+    if given_passphrase(context) and not found.get("isEncrypted"):
+        warn_unencrypted(address)
     interval = _interval(found["intervalSeconds"])
     print(printable(f"The node backs itself up into {found['destination']} every {interval}."))
     print("`garage-lite backup status` shows the progress.")
@@ -146,6 +149,7 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
             lambda _: api.call("GetBackupStatus"),
             lambda status: show(report, status),
             pause=0.25,
+            unreachable="{}. See `garage-lite backup status` when the node is back.",
         )
 
 

@@ -152,7 +152,11 @@ class Destination:
         await asyncio.to_thread(remember_root, self._host, self._directory, address, seen)
 
     async def _has_file(self, name: str) -> bool:
-        return await asyncio.to_thread(self._host.files.exists, f"{self._location.address}/{name}")
+        path = f"{self._location.address}/{name}"
+        try:
+            return await asyncio.to_thread(self._host.files.exists, path)
+        except OSError:  # A run reports the failing disk.
+            return False
 
     async def is_folder_there(self) -> bool:
         return await self._has_file(ROOT)

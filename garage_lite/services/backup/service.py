@@ -110,6 +110,7 @@ class BackupService:
         """The folders that were there when last seen. A disk may return while the node is off."""
         self._started_us: dict[str, int] = {}
         self._yields: Counter[str] = Counter()
+        self._known_good = self.record.last_good
         self._healer: Healer | None = None
         self._exclusive = asyncio.Lock()
         self._recording = asyncio.Lock()
@@ -439,11 +440,13 @@ class BackupService:
 
     async def _next_job(self, now_ms: int | None) -> Job | float:
         self._activity = None
+        if not self._exclusive.locked():
+            await self._heal()
+            for each in self.record.destinations:
+                await self._look_at_folder(each.address)
+            await self._notice_command()
         if self._exclusive.locked():
             return POLL_SECONDS
-        await self._heal()
-        for each in self.record.destinations:
-            await self._look_at_folder(each.address)
         address = min(
             self._waiting(now_ms), key=lambda each: self._started_us.get(each, -1), default=None
         )
@@ -519,6 +522,20 @@ class BackupService:
                 lambda now: now.failed(address, failure) if now.find(address) == before else now
             )
 
+    async def _notice_command(self) -> None:
+        """Read what a scheduled destination keeps after `backup create` has written there."""
+        good, before = self.record.last_good, self._known_good
+        self._known_good = good
+        if good is None or good == before or self.record.find(good.folder) is None:
+            return
+        try:
+            found = await (await self._open(await self.location(good.folder))).describe()
+        except GarageLiteError as error:
+            log.info("%s can't be read: %s", good.folder, error.message)
+        else:
+            if found is not None and found.root is not None:
+                await self._note(partial(_with_root, good.folder, found.root))
+
     def _report(self, progress: Progress) -> None:
         if self._activity is not None:
             self._activity.progress = progress
@@ -561,6 +578,7 @@ class BackupService:
             root = await destination.set_retention(schedule.retention)
             await self._note(partial(_with_root, address, root))
         root, copied_bytes = await destination.back_up(self.source(), self._report)
+        self._known_good = self.record.last_good
         await self._note(partial(_with_root, address, root))
         if found := root.generations[0].problems:
             # The message is shortened, so the advice goes before the names of the objects.

@@ -81,15 +81,10 @@ def test_a_killed_node_fails_the_command_and_removes_its_snapshot(machine):
     until(lambda: not snapshot.exists())
 
 
-def test_a_node_imports_no_backup_engine_until_it_is_used(machine):
-    def has_sqlite():
-        return "sqlite3" in Path(f"/proc/{machine.process.pid}/maps").read_text()
-
-    assert "none" in machine.cli("backup", "status") and not has_sqlite()
-    machine.cli("backup", "create", str(machine.usb))
-    assert has_sqlite()
+def test_a_node_imports_no_backup_engine_until_it_is_used():
     code = "import sys, garage_lite.server.listeners; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert "sqlite3" not in modules
     loaded = {name.rpartition(".")[2] for name in modules if ".services.backup." in name}
     assert loaded == {
         *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
@@ -141,19 +136,17 @@ async def test_a_lease_that_is_not_renewed_ends_the_hold_and_fails_the_run():
     async with host.running() as node:
         server = remote.SourceServer(node.service, host.entropy)
         leases = node.node.storage.blocks.store.leases
-        session, *_ = await server.handle([None, "open"])
+        session, *_ = await server.handle([None, "open", remote.PROTOCOL])
         await server.handle([session, "begin", "/usb/backup", "/usb"])
         for _ in range(20):
             await server.handle([session, "renew"])
         assert leases.held(bytes(32))
         with pytest.raises(BackupFailed, match="Another backup"):
-            await server.handle([None, "open"])
-        with pytest.raises(BackupFailed, match="no such file"):
-            await server.handle([session, "read", "../node_key", 0])
+            await server.handle([None, "open", remote.PROTOCOL])
         await asyncio.sleep(remote.LEASE_SECONDS)
         assert not leases.held(bytes(32))
         with pytest.raises(BackupFailed, match="no longer holds the blocks"):
-            await server.handle([session, "block", bytes(32)])
+            await server.handle([session, "blocks", [bytes(32)]])
 
 
 def test_a_failed_schedule_is_reported_until_a_run_succeeds(machine):
@@ -169,13 +162,17 @@ def test_a_failed_schedule_is_reported_until_a_run_succeeds(machine):
         text = request(machine.admin_port, "GET", "/metrics").body.decode()
         return float(text.partition(f"\ngarage_lite_backup_{name} ")[2].split()[0])
 
+    def has_sqlite():
+        return "sqlite3" in Path(f"/proc/{machine.process.pid}/maps").read_text()
+
     assert admin(machine, "POST", remote.OPERATION, [None, "open"])[0] == 404
     assert admin(machine, "POST", "StartBackup")[0] == 400
+    assert call("GET", "GetBackupStatus") and metric("failing") == 0 and not has_sqlite()
     for body in ({}, {"folder": str(folder)}, {"folder": "/proc/x", "intervalSeconds": 60}):
         assert admin(machine, "POST", "SetBackupSchedule", body)[0] == 400
     call("POST", "SetBackupSchedule", {"folder": str(folder), "intervalSeconds": 3600})
     until(lambda: (found := call("GET", "GetBackupStatus"))["lastGood"] and not found["isRunning"])
-    assert metric("last_success_timestamp_seconds") > 0 == metric("failing")
+    assert metric("last_success_timestamp_seconds") > 0 == metric("failing") and has_sqlite()
     folder.rename(machine.usb / "unplugged")
     failed = command("-c", machine.config, "backup", "run")
     assert failed.returncode == 1 and "missing or empty" in failed.stdout

@@ -8,9 +8,12 @@ import pytest
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health import backups
 from garage_lite.core.health.backups import SECRETS_NAME, PassphraseRequired, ScheduleOptions
+from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.repository import keys
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.retention import Retention
+from tests.core.store.world import Bytes
 from tests.services.backup.repository.memory import Memory
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import FOLDER, SimHost, content
@@ -268,3 +271,23 @@ async def test_a_restored_node_continues_all_its_schedules():
         await node.put(b=content(2))
         await run_all(service)
         assert [(e.objects, e.failure) for e in service.record.destinations] == [(2, None)] * 2
+
+
+@simulated
+async def test_the_status_follows_a_command_and_leaves_out_an_unfinished_write():
+    class Stalled(Bytes):
+        async def read(self, *arguments):
+            return await super().read(*arguments) or await asyncio.Event().wait()
+
+    async with serving(SimHost()) as (node, service):
+        await node.put(a=content(1))
+        await service.set_schedule(FOLDER, DAY)
+        await run_all(service)
+        size = service.record.last_good.size
+        request = PutRequest(await node.bucket(), b"cut", Stalled(content(2, blocks=100)))
+        async with in_background(node.node.objects.put(request)):
+            await asyncio.sleep(5)
+            await node.back_up(retention=Retention(last=9))
+        assert service.record.last_good.size < size + 1000
+        await asyncio.sleep(MINUTE)
+        assert (service.record.schedule.retention[0], service.record.schedule.generations) == (9, 2)
