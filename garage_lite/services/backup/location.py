@@ -13,9 +13,9 @@ from urllib.parse import unquote as unescape
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.text.normalize import trim, unquote
+from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 
 if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.backend import Backend
     from garage_lite.services.backup.repository.root import Owner
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 
@@ -28,6 +28,10 @@ _FORMS: Final = (
     "The destination must be an absolute path such as /mnt/disk/backup, an S3 address such as"
     " https://SERVER/BUCKET/PREFIX, or friend:NAME."
 )
+
+
+class NoBackup(BackupFailed):
+    """The location holds no backup."""
 
 
 @dataclass(frozen=True, slots=True)

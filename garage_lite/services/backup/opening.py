@@ -17,7 +17,7 @@ from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBack
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import paced
 from garage_lite.services.backup.host import Host, InThread, threads
-from garage_lite.services.backup.location import FRIEND, Claimant, Location, Seen
+from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
 from garage_lite.services.backup.repository.backend import (
     Backend,
     BackupDamaged,
@@ -38,7 +38,6 @@ from garage_lite.services.backup.repository.root import (
     encode_root,
 )
 from garage_lite.services.backup.repository.scratch import open_scratch
-from garage_lite.services.backup.roots import NoBackup
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.backends.s3 import S3Backend

@@ -35,10 +35,6 @@ _PLAIN_OWNER: Final = re.compile(
 )
 
 
-class NoBackup(BackupFailed):
-    """The location holds no backup."""
-
-
 class Found(NamedTuple):
     root: Root
     keys: Keys

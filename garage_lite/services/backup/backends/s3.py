@@ -12,10 +12,9 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer, Clock
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
-from garage_lite.services.backup.location import Claimant, Location, split_s3_address
+from garage_lite.services.backup.location import Claimant, Location, NoBackup, split_s3_address
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.pack import name_in
-from garage_lite.services.backup.roots import NoBackup
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
