@@ -27,6 +27,7 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
+from garage_lite.server.friends import add_friends
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.monitor import HealthMonitor
@@ -117,6 +118,7 @@ async def open_listeners(
         history = TrafficHistory(node.platform.clock, measured.listeners.values)
         node.workers.runner.add(history, at_once=True)
         node.workers.check_presence()
+        await stop.enter_async_context(add_friends(node, mesh, admin, backups))
         # Jobs start after the last worker was added, so that they don't change the workers' ids.
         await stop.enter_async_context(in_background(backups.run_schedule()))
         console_backend = AttachedNode(api, context, _s3_context(node, admin), history)

@@ -11,6 +11,7 @@ _MODULES: Final = (
     "services.alerts.operations",
     "services.backup.operations",
     "services.certificates.operations",
+    "services.friends.operations",
     "services.notifications.rules",
     "services.notifications.targets",
     "services.transfer.importing.operations",

@@ -50,6 +50,10 @@ ELSEWHERE = {
         "test_mirror.py, with two nodes",
     ),
     **dict.fromkeys(("bucket versioning", "bucket empty", "bucket public"), "test_versions.py"),
+    **dict.fromkeys(
+        (" ".join(path) for path in COMMANDS if path[0] == "friend"),
+        "tests/services/friends, with two nodes",
+    ),
     "export": "tests/cli/export",
     **dict.fromkeys(
         (f"bucket {verb}" for verb in ("object-lock", "vault", "grant-prefix", "remove-preset")),

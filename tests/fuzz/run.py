@@ -20,9 +20,10 @@ import sys
 import zlib
 from pathlib import Path
 
-from tests.fuzz import backup, policies, s3, storage, wire
+from tests.fuzz import backup, friends, policies, s3, storage, wire
 
 TARGETS = s3.TARGETS | policies.TARGETS | wire.TARGETS | storage.TARGETS | backup.TARGETS
+TARGETS |= friends.TARGETS
 INPUT_BYTES_MAX = 4096
 INPUT_SECONDS_MAX = 30
 """An input that takes longer counts as a hang."""

@@ -20,6 +20,7 @@ from garage_lite.cli.grammar import (
     bucket,
     cluster_key,
     domain,
+    friend,
     imports,
     key,
     layout,
@@ -57,7 +58,7 @@ GLOBAL_OPTIONS: Final = (
 )
 
 _GROUPS: Final = (
-    *(service, node, recovery_kit, cluster_key, backup, worker, block, loss, meta, tools),
+    *(service, node, recovery_kit, cluster_key, backup, friend, worker, block, loss, meta, tools),
     *(layout, bucket, key, admin_token, notification, imports, mirror, domain, repair),
 )
 """In the order of the help text."""

@@ -11,15 +11,19 @@ from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
 from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
 from garage_lite.core.text.normalize import printable, trim
+from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, is_remote, normal_address
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
 from garage_lite.services.backup.repository.backend import BackupDamaged
+from garage_lite.services.friends.codes import RecoveryCode, decode_recovery, looks_like_code
 from garage_lite.units import parse_count
+from garage_lite.web.admin.protocol.fields import format_date
 
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
 KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")
@@ -112,11 +116,16 @@ async def location_of(
     It prompts only for a backup that is encrypted. With `may_be_new`, it generates and shows the
     passphrase of an encrypted backup that does not exist yet, unless the environment has one.
     """
+    if looks_like_code(text):
+        if may_be_new:
+            raise CommandFailed("A friend's code is no destination. See `garage-lite friend add`.")
+        return await _recovered(context, host, decode_recovery(text))
     address = address_of(text)
     if address.startswith(FRIEND_PREFIX):
         raise CommandFailed(
             "Only the node can reach a friend's box. Use `garage-lite backup schedule`, `run`,"
-            " `list` and `verify`, or the console."
+            " `list` and `verify`, or the console. To restore or export, give the recovery code"
+            " in place of the destination."
         )
     credentials = given_credentials(context, address)
     if address.startswith("http") and credentials is None:
@@ -138,6 +147,25 @@ async def location_of(
     elif location.passphrase is not None and not location.encrypt:
         warn_unencrypted(address)
     return location
+
+
+def announce_wait(address: TcpAddress) -> None:
+    print(f"The friend's box does not answer. Waiting for it to dial {address}.", file=sys.stderr)
+
+
+async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Location:
+    from garage_lite.services.friends.recovery import recover
+
+    passphrase = given_passphrase(context) or ask_passphrase(code.address)
+    at_ms = time_ms(context.values.get("to"))
+    found = await recover(code, passphrase, host.entropy, at_ms=at_ms, on_wait=announce_wait)
+    if found.earlier_ms is not None:
+        print_warning(
+            "The newest state of the backup is deleted, damaged or replaced, or has no such"
+            " generation. Using the state that the friend's box received at"
+            f" {format_time(format_date(found.earlier_ms))}."
+        )
+    return Location(code.address, passphrase, encrypt=True, connect=found.connect)
 
 
 async def _is_encrypted(host: Host, location: Location) -> bool | None:

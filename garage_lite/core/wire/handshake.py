@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
@@ -108,7 +108,7 @@ class Handshake:
     `secret` is the 64-byte Ed25519 key (seed, public key), and `seed` is 32 fresh random bytes.
     `server` is the public key that the client expects, or None on the server. A server may accept
     additional network keys in `others`, and `network_key` is then set to the one that the client
-    used.
+    used. For those that are also in `identities`, the server uses the secret key given there.
     """
 
     def __init__(
@@ -118,7 +118,9 @@ class Handshake:
         seed: bytes,
         server: NodeId | None,
         others: Sequence[bytes] = (),
+        identities: Mapping[bytes, bytes] | None = None,
     ):
+        self._identities = identities or {}
         self.network_key = network_key
         self._others = others
         self._secret = secret
@@ -175,6 +177,8 @@ class Handshake:
         for other in self._others:
             if hmac.compare_digest(tag, hmac.digest(other, ephemeral, "sha512")[:KEY_BYTES]):
                 self.network_key = other
+        self._secret = self._identities.get(self.network_key, self._secret)
+        self._public = self._secret[KEY_BYTES:]
         self._verify_hello(message)
         return self._hello()
 

@@ -43,6 +43,7 @@ GARAGE = frozenset(
 )
 """The operations of Garage 2.5."""
 NEED_A_REAL_NODE = (
+    "services.friends",
     "services.backup",
     "services.certificates",
     "services.transfer",

@@ -35,6 +35,7 @@ from garage_lite.core.net.mesh.local_node import LocalNode, MeshSettings
 from garage_lite.core.net.mesh.peer_warnings import PeerWarnings
 from garage_lite.core.net.mesh.relay import RELAY, RELAYED, Relays
 from garage_lite.core.net.rpc.identity import NodeKey
+from garage_lite.core.net.rpc.listener import OtherNetworks
 from garage_lite.core.net.rpc.peers import ConnectListener, Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import (
     CALL_SECONDS,
@@ -122,6 +123,10 @@ class Mesh:
     def bound(self) -> Address | None:
         """The listening address, with the actual port once started."""
         return self._local.bound
+
+    def serve_other_networks(self, networks: OtherNetworks) -> None:
+        """Share the port with links that reach none of the mesh's endpoints."""
+        self._server.serve_other_networks(networks)
 
     def publish_fact(self, name: str, fact: Callable[[], Any]) -> None:
         """Send `fact()`, a small value, to every peer with each ping."""

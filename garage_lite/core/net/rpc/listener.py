@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, Protocol
 
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.sockets import LISTEN_BACKLOG, listening_socket
@@ -26,6 +26,16 @@ log = logging.getLogger(__name__)
 HANDSHAKES_MAX: Final = 64
 """Maximum number of unauthenticated connections. Each costs a few KiB."""
 LINKS_MAX: Final = 256
+
+
+class OtherNetworks(Protocol):
+    """Serves links that share the port, but have nothing to do with the cluster."""
+
+    def identities(self) -> Mapping[bytes, bytes]:
+        """Return the secret key with which to answer each network key."""
+        ...
+
+    def session(self, link: Link) -> LinkUser: ...
 
 
 class Listener:
@@ -55,6 +65,7 @@ class Listener:
         self._handshaking: dict[Link, None] = {}
         self._links: dict[Link, None] = {}
         self._server: asyncio.Server | None = None
+        self.other_networks: OtherNetworks | None = None
         self.refused = 0
         """Number of connections that failed the handshake or arrived when all slots were taken."""
 
@@ -73,14 +84,23 @@ class Listener:
 
     def accept(self) -> Link:
         """Create the link for an incoming connection."""
+        networks = self.other_networks
+        identities = {} if networks is None else networks.identities()
+
+        def user(link: Link) -> LinkUser:
+            if networks is not None and link.network_key in identities:
+                return networks.session(link)
+            return self._user(link)
+
         handshake = Handshake(
             self._network_key,
             self._key.secret,
             self._entropy.token(SEED_BYTES),
             None,
-            self._others(),
+            [*self._others(), *identities],
+            identities,
         )
-        link = Link(handshake, self._user)
+        link = Link(handshake, user)
         if len(self._handshaking) >= HANDSHAKES_MAX:
             self._drop(next(iter(self._handshaking)))
         elif len(self._links) >= LINKS_MAX:

@@ -27,7 +27,7 @@ from garage_lite.core.errors import CallerError, GarageLiteError, NodeError, Una
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN, MIB
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
-from garage_lite.core.net.rpc.listener import Listener
+from garage_lite.core.net.rpc.listener import Listener, OtherNetworks
 from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.transport import Link, Unreachable, connect
 from garage_lite.core.ports import Buffer, Entropy
@@ -56,6 +56,8 @@ from garage_lite.core.wire.mux import (
 from garage_lite.core.wire.send_queue import NORMAL, SendQueue
 
 log = logging.getLogger(__name__)
+
+_TINY_BYTES: Final = 256
 
 
 def extend_deadline(deadline: asyncio.Timeout, seconds: float) -> None:
@@ -93,7 +95,14 @@ class IncomingStream:
         if size < self._window:
             self._step = self._window
 
+    def widen(self, more: int) -> None:
+        """Let the sender be `more` bytes further ahead. The caller accounts for that memory."""
+        self._grant(more)
+
     def put(self, piece: Buffer) -> None:
+        # The window counts bytes, so tiny pieces would take far more memory than it allows.
+        if len(piece) < _TINY_BYTES and self._pieces and len(self._pieces[-1]) < _TINY_BYTES:
+            piece = b"".join((self._pieces.pop(), piece))
         self._pieces.append(piece)
         self._wake.set()
 
@@ -581,6 +590,9 @@ class RpcServer:
 
     def serve(self, endpoint: str, handler: Handler) -> None:
         self._handlers[endpoint] = handler
+
+    def serve_other_networks(self, networks: OtherNetworks) -> None:
+        self._listener.other_networks = networks
 
     async def start(self, address: Address) -> Address:
         """Start listening, and return the address with its actual port. Raises StartupError."""

@@ -19,6 +19,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, Final
@@ -106,13 +107,41 @@ def encode(invitation: Invitation) -> str:
     if invitation.cluster or invitation.inviter_name:
         fields += [invitation.cluster, invitation.inviter_name]
     body: bytes = msgpack.packb(fields, use_bin_type=True)
-    return PREFIX + _to_base32(body + _checksum(body))
+    return PREFIX + with_checksum(body)
+
+
+def with_checksum(body: bytes) -> str:
+    """Return what follows the prefix, in a join string or in another code of the same form."""
+    return _to_base32(body + _checksum(body))
+
+
+def has_start(text: str, letters: str) -> bool:
+    """Return whether a pasted text has the prefix of another code: `letters`, then the digit 1."""
+    return _start_of(letters).search(_cleaned(text)) is not None
+
+
+def bodies_in(text: str, letters: str) -> list[bytes]:
+    """Return the distinct bodies of those codes in a pasted text whose checksum is right."""
+    found: dict[bytes, None] = {}
+    for candidate in islice(_candidates(_cleaned(text), _start_of(letters)), _CANDIDATES_MAX):
+        if len(code := compact(candidate)) <= TEXT_CHARS_MAX:
+            with suppress(InvalidArgument):  # Most candidates end at the wrong place.
+                found[_checked_body(code[len(letters) + 1 :])] = None
+    return list(found)
+
+
+def _start_of(letters: str) -> re.Pattern[str]:
+    return re.compile(rf"(?<![0-9A-Z]){letters.replace('L', '[1IL]')}[1IL]")
+
+
+def _cleaned(text: str) -> str:
+    return without_mail_quoting(text[:_PASTED_CHARS_MAX]).upper()
 
 
 def decode(text: str) -> Invitation:
     """Parse the join string in a pasted text. Raises InvalidArgument with a user-facing message if
     there is no valid one, or more than one."""
-    cleaned = without_mail_quoting(text[:_PASTED_CHARS_MAX]).upper()
+    cleaned = _cleaned(text)
     found: dict[Invitation, None] = {}
     errors: list[InvalidArgument] = []
     for candidate in [*islice(_candidates(cleaned), _CANDIDATES_MAX), cleaned]:
@@ -127,10 +156,10 @@ def decode(text: str) -> Invitation:
     return next(iter(found))
 
 
-def _candidates(text: str) -> Iterator[str]:
+def _candidates(text: str, prefix: re.Pattern[str] = _START) -> Iterator[str]:
     """Yield the parts of a text that may be a join string. Mail wraps lines, so only the checksum
     shows where one ends."""
-    for start in _START.finditer(text):
+    for start in prefix.finditer(text):
         run = re.split(r"[^0-9A-Z\s-]", text[start.start() :], maxsplit=1)[0]
         yield run.split()[0]
         for end in islice(re.finditer(r"(?<=\S)\s*(\n|\Z)", run), _CANDIDATES_MAX // 2):
@@ -142,14 +171,19 @@ def _decode_exact(code: str) -> Invitation:
         raise InvalidArgument("This is not a join string: it does not begin with GL1.")
     if len(code) > TEXT_CHARS_MAX:
         raise InvalidArgument("This is not a join string: it is too long.")
-    raw = _from_base32(code[len(PREFIX) :])
-    body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
-    if _checksum(body) != check:
-        raise InvalidArgument("The join string has a typo or is incomplete.")
+    body = _checked_body(code[len(PREFIX) :])
     try:
         return _read(msgpack.unpackb(body, raw=False))
     except (ValueError, TypeError, msgpack.UnpackException, WireDamaged) as error:
         raise InvalidArgument(f"The join string can't be read: {error}") from error
+
+
+def _checked_body(digits: str) -> bytes:
+    raw = _from_base32(digits)
+    body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
+    if _checksum(body) != check:
+        raise InvalidArgument("The join string has a typo or is incomplete.")
+    return body
 
 
 def _read(fields: Any) -> Invitation:

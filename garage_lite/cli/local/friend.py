@@ -1,0 +1,184 @@
+"""The `friend` commands."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+from garage_lite.cli.local.backup_location import absolute_path, announce_wait
+from garage_lite.cli.local.backup_schedule import set_destination
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.inputs import parsed, read_file
+from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.times import parse_time
+from garage_lite.core.text.normalize import decode_or_guess, printable
+from garage_lite.services.backup.repository.root import ROOT
+from garage_lite.services.friends import codes, recovery
+from garage_lite.services.friends.protocol import LATEST_US, VAULT_DAYS, Version
+from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+from garage_lite.system import SystemClock, SystemEntropy
+from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.web.admin.protocol.fields import format_date
+
+Json = dict[str, Any]
+
+
+def _space(text: str | None) -> int:
+    if text is None or text.strip().lower() == "none":
+        return 0
+    return parsed(parse_size, text, "--space: ")
+
+
+async def invite(context: Context, api: Api) -> None:
+    values = context.values
+    if values["space"] is None:
+        raise CommandFailed("Say how much space you offer, such as --space 200GB, or --space none.")
+    request = {"name": values["name"], "space": _space(values["space"])}
+    if (duration := values["expires_in"]) is not None:
+        request["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
+    made = await api.call("InviteFriend", request, named=False)
+    if made["isLocalOnly"]:
+        print(
+            f"Warning: The code holds only local addresses ({', '.join(made['addresses'])}), so it"
+            " works only in this network or over a VPN. Make this box reachable first, or ask your"
+            " friend for a code instead.",
+            file=sys.stderr,
+        )
+    if values["quiet"]:
+        print(made["code"])
+        return
+    option = "" if request["space"] else " --space SIZE"
+    print(f"Send this to {made['name']}, to paste into the console or to run:")
+    print(f"\n    garage-lite friend add {made['code']}{option}\n")
+    print(f"Anyone who has it can use it once, until {format_time(made['expiresAt'])}.")
+    print(f"To withdraw it: garage-lite friend remove {made['name']} --yes")
+
+
+async def add(context: Context, api: Api) -> None:
+    values = context.values
+    text = " ".join(values["code"])
+    if text == "-":
+        text = decode_or_guess(read_file("-", 64 * 1024, stdin=True))[0]
+    code, space = codes.decode(text), _space(values["space"])
+    settings: Json = {"add": True}
+    if values["bandwidth"] is not None:
+        settings["bandwidth"] = normal_bandwidth(values["bandwidth"])
+    request = {"code": code.encode(), "name": values["name"], "space": space}
+    friend = await api.call("AddFriend", request, named=False)
+    name, there = friend["name"], friend["there"]
+    print(f"{name} is now a friend of this box.")
+    if space:
+        print(f"{name} has {format_size(space)} here.")
+    if there is None:
+        return
+    if there["space"] is not None:
+        print(f"You have {format_size(there['space'])} there.")
+    later = f"To back up there: garage-lite backup schedule friend:{name} --add"
+    if not values["no_backup"]:
+        try:
+            await set_destination(context, api, {"destination": f"friend:{name}", **settings})
+        except CommandFailed as error:
+            raise CommandFailed(f"No backup is scheduled yet. {error}\n{later}") from error
+    print(later if values["no_backup"] else f"The node backs itself up to {name} every day.")
+    print("After a loss of this box, you need the passphrase and this recovery code:")
+    print(f"\n    {await _recovery_code(api, name)}")
+
+
+async def _recovery_code(api: Api, name: str) -> str:
+    found = await api.call("GetFriendRecoveryCode", {"name": name}, named=False)
+    return str(found["recoveryCode"])
+
+
+async def recovery_code(context: Context, api: Api) -> None:
+    print(await _recovery_code(api, context.values["name"]))
+
+
+def _usage(status: Json | None) -> tuple[str, str]:
+    if status is None:
+        return "-", "-"
+    if status["used"] is None:
+        return "unknown", "unknown"
+    space = "no limit" if status["space"] is None else format_size(status["space"])
+    return f"{format_size(status['used'])} of {space}", format_time(status["lastRunAt"], "never")
+
+
+async def list_friends(context: Context, api: Api) -> None:
+    friends = await api.call("ListFriends", named=False)
+    if not friends:
+        print("This box has no friends. See `garage-lite friend invite --help`.")
+        return
+    rows: list[Row] = [("Name", "State", "Theirs here", "Last run", "Yours there", "Last run")]
+    rows += [(f["name"], f["state"], *_usage(f["here"]), *_usage(f["there"])) for f in friends]
+    print_table(rows)
+    for each in friends:
+        if each["lastError"] is not None:
+            print(printable(f"{each['name']}: {each['lastError']}"))
+
+
+async def remove(context: Context, api: Api) -> None:
+    values = context.values
+    fate = "is deleted for good" if values["delete_backup"] else "stays, without --delete-backup"
+    context.require_yes(
+        f"The friend loses access, and its backup here {fate}. Your backups to it stop."
+        " Add --yes to confirm."
+    )
+    request = {"name": values["name"], "deleteBackup": values["delete_backup"]}
+    removed = await api.call("RemoveFriend", request, named=False)
+    print(f"{removed['name']} is no longer a friend of this box.")
+    if removed["keptBucket"] is not None:
+        print(
+            f"Its backup stays in the bucket {removed['keptBucket']}. A new friend of the same name"
+            " gets access to it."
+        )
+
+
+async def import_backup(context: Context, api: Api) -> None:
+    request = {"name": context.values["name"], "folder": absolute_path(context.values["dir"])}
+    friend = await api.call("ImportFriendBackup", request, 600.0, named=False)
+
+    async def refresh(_: Json) -> Json:
+        for each in await api.call("ListFriends", named=False):
+            if each["name"] == friend["name"] and each["import"] is not None:
+                return dict(each["import"])
+        raise CommandFailed("The import was interrupted. Run it again to continue.")
+
+    job = await follow(
+        friend["import"],
+        lambda now: now["isRunning"],
+        refresh,
+        lambda now: f"Imported {format_size(now['doneBytes'])} of {format_size(now['totalBytes'])}",
+        logged=True,
+    )
+    if job["error"] is not None:
+        raise CommandFailed(job["error"])
+    print(f"Imported {format_size(job['totalBytes'])}. {friend['name']} can now back up here.")
+
+
+def history(context: Context) -> None:
+    code, text = codes.decode_recovery(context.values["code"]), context.values["before"]
+    if text is not None:
+        now = datetime.fromtimestamp(SystemClock().now_ms() / 1000, UTC)
+        moment = parsed(lambda each: parse_time(each, now), text, "--before: ")
+        code = replace(code, before_us=max(int(moment.timestamp() * 1_000_000), 1))
+
+    async def fetch() -> list[Version]:
+        async with recovery.connected(code, SystemEntropy(), announce_wait) as backend:
+            return await backend.history(ROOT, code.before_us or LATEST_US)
+
+    if not (versions := asyncio.run(fetch())):
+        raise CommandFailed(
+            f"The friend's box has no state of the backup{' before that time' if text else ''}."
+            f" It keeps each one for {VAULT_DAYS} days after it was replaced."
+        )
+    rows: list[Row] = [("Received", "Change")]
+    for each in versions:
+        change = "deleted" if each.size is None else "written"
+        rows.append((format_time(format_date(each.time_us // 1000)), change))
+    print_table(rows)
+    if text is not None:
+        print("\nThis code shows the backup as it was then. Use it in place of the recovery code:")
+        print(f"\n    {code.encode()}")

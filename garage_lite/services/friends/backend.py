@@ -1,0 +1,265 @@
+"""The guest's side: a backup destination whose files are at a friend's box.
+
+Every call can be repeated, and is repeated if the link breaks or the host is busy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from garage_lite.core.backoff import backoff
+from garage_lite.core.errors import NodeError
+from garage_lite.core.limits import KIB
+from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
+from garage_lite.core.ports import Buffer
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.coded import coded
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.wire.frames import WireDamaged
+from garage_lite.core.wire.mux import BUSY, PeerFailed
+from garage_lite.core.wire.send_queue import BULK
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.friends import protocol
+from garage_lite.services.friends.link import FriendLink, Links, NotKnown
+from garage_lite.services.friends.protocol import READ_BYTES_MAX, Selector, Status, Version
+
+if TYPE_CHECKING:
+    from garage_lite.services.transfer.mirror.bandwidth import Pacer
+
+T = TypeVar("T")
+
+RETRY_SECONDS: Final = 0.25
+_TRIES_MAX: Final = 5
+_BUSY_TRIES_MAX: Final = 16
+"""Together they last longer than a host needs to notice that an earlier link has died."""
+_TRANSFER_SECONDS: Final = 7 * 24 * 3600.0
+"""A transfer may be slow. It fails when it stalls."""
+_PIECE_BYTES: Final = 256 * KIB
+
+
+class FriendBackend:
+    """Implements `Backend`."""
+
+    is_offsite = True
+
+    def __init__(self, address: str, links: Links) -> None:
+        self.address = address
+        self._links = links
+        self._writes = asyncio.Semaphore(protocol.WRITES_MAX)
+        self._turn = asyncio.Lock()
+        self._pacer: Pacer | None = None
+
+    async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        return await self.read_selected(name, None, offset, length)
+
+    async def read_selected(
+        self, name: str, selector: Selector, offset: int, length: int
+    ) -> bytes | None:
+        def piece(start: int, chosen: Selector) -> Any:
+            size = min(READ_BYTES_MAX - start % READ_BYTES_MAX, offset + length - start)
+            return self._retry(lambda link: _read_piece(link, name, chosen, start, size))
+
+        second = offset - offset % READ_BYTES_MAX + READ_BYTES_MAX
+        end, found = min(offset + length, protocol.FILE_BYTES_MAX), []
+        if name_in(name) is None:
+            # The file may be replaced meanwhile, and is usually much shorter than `length`.
+            found.append(first := await piece(offset, selector))
+            if first is None:
+                return None
+            selector, end = first[0].id, min(end, first[0].size)
+        starts = [*([] if found else [offset]), *range(second, end, READ_BYTES_MAX)]
+        found += await gather_or_cancel(piece(start, selector) for start in starts)
+        if None in found:
+            return None
+        return b"".join(chunk for _, chunks in found for chunk in chunks)
+
+    def pace(self, pacer: Pacer) -> None:
+        self._pacer = pacer
+
+    async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        size = sum(map(len, buffers))
+        async with self._writes:
+            await self._retry(lambda link: self._send(link, name, size, self._pieces(buffers)))
+
+    async def _pieces(self, buffers: Sequence[Buffer]) -> AsyncIterator[Buffer]:
+        for buffer in buffers:
+            if self._pacer is None:
+                yield buffer
+            else:
+                async for piece in self._pacer.pieces(bytes(buffer)):
+                    yield piece
+
+    async def _send(
+        self, link: FriendLink, name: str, size: int, pieces: AsyncIterator[Buffer]
+    ) -> None:
+        """Files are sent in turn, so that one fills the link while the host commits the other."""
+        has_turn = True
+
+        def pass_turn() -> None:
+            nonlocal has_turn
+            if has_turn:
+                has_turn = False
+                self._turn.release()
+
+        async def stream(deadline: asyncio.Timeout) -> AsyncIterator[Buffer]:
+            async for piece in pieces:
+                view = memoryview(piece)
+                for at in range(0, len(view), _PIECE_BYTES):
+                    yield view[at : at + _PIECE_BYTES]
+                    if has_turn and not deadline.expired():
+                        extend_deadline(deadline, protocol.STALL_SECONDS)
+            pass_turn()
+
+        await self._turn.acquire()
+        try:
+            async with asyncio.timeout(protocol.STALL_SECONDS) as deadline:
+                reply = await link.session.call(
+                    protocol.WRITE,
+                    [name, size],
+                    timeout=_TRANSFER_SECONDS,
+                    priority=BULK,
+                    stream=stream(deadline),
+                )
+        finally:
+            pass_turn()
+        if reply.stream is not None:
+            raise WireDamaged("a response has an unexpected stream")
+
+    async def files(
+        self, directory: str, before_us: int | None = None
+    ) -> AsyncIterator[Sequence[tuple[str, int]]]:
+        prefix, after = f"{directory}/".lstrip("/"), ""
+        while batch := await self._list(prefix, after, before_us):
+            yield batch
+            after = batch[-1][0]
+
+    async def _list(self, prefix: str, after: str, before_us: int | None) -> list[tuple[str, int]]:
+        request = [prefix, after, before_us]
+        return await self._call(
+            protocol.LIST, request, lambda reply: protocol.read_files(reply, prefix, after)
+        )
+
+    async def remove(self, name: str) -> None:
+        await self._call(protocol.REMOVE, [name], bool)
+
+    async def status(self) -> Status:
+        return await self._call(protocol.STATUS, None, protocol.read_status)
+
+    async def history(self, name: str, before_us: int) -> list[Version]:
+        """Return the newest of the versions that the host has of a file before a time."""
+        return await self._call(protocol.HISTORY, [name, before_us], protocol.read_history)
+
+    async def _call(self, endpoint: str, payload: Any, read: Callable[[Any], T]) -> T:
+        async def call(link: FriendLink) -> T:
+            reply = await link.session.call(endpoint, payload, timeout=protocol.STALL_SECONDS)
+            if reply.stream is not None:
+                raise WireDamaged("a response has an unexpected stream")
+            return read(reply.payload)
+
+        return await self._retry(call)
+
+    async def _retry(self, attempt: Callable[[FriendLink], Awaitable[T]]) -> T:
+        tries = 0
+        while True:
+            tries += 1
+            try:
+                link = await self._links.get()
+            except NodeError as error:
+                raise unreachable(self.address, error) from error
+            try:
+                async with link.own_calls:
+                    return await attempt(link)
+            except PeerFailed as error:
+                is_passing = error.status == 503 and error.code != "DiskFull"
+                most = _BUSY_TRIES_MAX if error.code == BUSY else _TRIES_MAX
+                if not is_passing or tries >= most:
+                    raise self._refusal(error) from error
+            except (LinkLost, CallTimedOut, TimeoutError) as error:
+                link.close("it has stopped responding")
+                if tries >= _TRIES_MAX:
+                    raise unreachable(self.address, error) from error
+            except NodeError as error:
+                link.close(error.message)
+                raise self._failure(error.message) from error
+            await asyncio.sleep(backoff(tries, RETRY_SECONDS, 80 * RETRY_SECONDS))
+
+    def _refusal(self, error: PeerFailed) -> BackupFailed:
+        if error.code == "QuotaExceeded":
+            return DestinationFull(
+                coded(
+                    "friend.full",
+                    "The space at {address} is full. Ask your friend for more. Files that were"
+                    " deleted or replaced there still count for {days} days.",
+                    address=self.address,
+                    days=protocol.VAULT_DAYS,
+                )
+            )
+        if error.code == "DiskFull":
+            return DestinationFull(
+                coded("friend.disk_full", "The disk of {address} is full.", address=self.address)
+            )
+        if error.code == protocol.NO_SPACE:
+            return no_space(self.address)
+        return self._failure(printable(error.message[:300]))
+
+    def _failure(self, why: str) -> BackupFailed:
+        return BackupFailed(
+            coded("friend.failed", "{address} has failed: {why}", address=self.address, why=why)
+        )
+
+
+async def _read_piece(
+    link: FriendLink, name: str, selector: Selector, start: int, size: int
+) -> tuple[Version, list[Buffer]] | None:
+    request = [name, selector, start, size]
+    async with asyncio.timeout(protocol.STALL_SECONDS) as deadline:
+        reply = await link.session.call(
+            protocol.READ, request, timeout=_TRANSFER_SECONDS, priority=BULK
+        )
+        if reply.payload is None and reply.stream is None:
+            return None
+        version = protocol.read_version(reply.payload)
+        if version.size is None:
+            raise WireDamaged("a file has no size")
+        chunks: list[Buffer] = []
+        left = max(min(size, version.size - start), 0)
+        while reply.stream and (chunk := await anext(reply.stream, None)) is not None:
+            if len(chunk) > left or not chunk:
+                raise WireDamaged("a file is longer than announced")
+            chunks.append(chunk)
+            left -= len(chunk)
+            extend_deadline(deadline, protocol.STALL_SECONDS)
+    if left:
+        raise WireDamaged("a file is shorter than announced")
+    return version, chunks
+
+
+def no_space(address: str) -> BackupFailed:
+    return BackupFailed(
+        coded("friend.no_space", "{address} offers no space for a backup.", address=address)
+    )
+
+
+def unreachable(address: str, error: Exception) -> BackupFailed:
+    why = printable(str(error)[:1000]) or "no answer"
+    if isinstance(error, NotKnown):
+        return BackupFailed(
+            coded(
+                "friend.not_known",
+                "{address} does not know this box. Your friend may have removed it, or another"
+                " device has that address now: {why}",
+                address=address,
+                why=why,
+            )
+        )
+    return BackupFailed(
+        coded(
+            "friend.unreachable",
+            "{address} can't be reached. Ask your friend whether the box is on: {why}",
+            address=address,
+            why=why,
+        )
+    )

@@ -1,0 +1,144 @@
+"""Imports an encrypted backup folder that a guest has carried over on a disk.
+
+The guest can read back whatever is imported, so only regular files with the names of a backup are
+read, and no link is followed. The root comes last, and an interrupted import continues when it is
+repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, QuotaExceeded
+from garage_lite.core.limits import MIB
+from garage_lite.core.text.coded import coded
+from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
+from garage_lite.services.backup.repository.root import ROOT, ROOT_BYTES_MAX, ROOT_COPY, parse_root
+from garage_lite.services.friends.hosting import GuestFiles
+from garage_lite.services.friends.protocol import FILE_BYTES_MAX
+
+
+@dataclass(slots=True)
+class Import:
+    folder: Path
+    root: bytes
+    total_bytes: int
+    done_bytes: int = 0
+    is_running: bool = True
+    error: str | None = None
+
+
+def _is_plain_file(path: Path) -> bool:
+    return path.is_file() and path.resolve() == path and path.stat().st_size <= FILE_BYTES_MAX
+
+
+def _packs_in(folder: Path, directory: str) -> list[tuple[str, int]]:
+    path = folder / directory
+    names = sorted(f"{directory}/{each.name}" for each in path.iterdir()) if path.is_dir() else []
+    return [
+        (name, (folder / name).stat().st_size)
+        for name in names
+        if name_in(name) and _is_plain_file(folder / name)
+    ]
+
+
+async def _packs(folder: Path) -> AsyncIterator[tuple[str, int]]:
+    for directory in (*(f"{PACKS}/{number:02x}" for number in range(256)), INDEXES):
+        for each in await asyncio.to_thread(_packs_in, folder, directory):
+            yield each
+
+
+def _root_in(folder: Path) -> bytes:
+    for path in (folder / ROOT, folder / ROOT_COPY):
+        if _is_plain_file(path) and path.stat().st_size <= ROOT_BYTES_MAX:
+            sealed = parse_root(content := path.read_bytes())
+            if sealed is not None and sealed.wrapped is not None:
+                return content
+    raise InvalidArgument(
+        coded("friend.no_folder", "{folder} holds no encrypted backup.", folder=str(folder))
+    )
+
+
+def _unreadable(folder: object, error: OSError) -> InvalidArgument:
+    return InvalidArgument(
+        coded(
+            "friend.folder_unreadable",
+            "The node can't read {folder}: {why}",
+            folder=str(error.filename or folder),
+            why=error.strerror or str(error),
+        )
+    )
+
+
+async def _check_empty(files: GuestFiles) -> None:
+    if await files.find(ROOT) or await files.find(ROOT_COPY):
+        raise InvalidArgument(
+            coded(
+                "friend.has_backup",
+                "This friend already has a backup here, and an import would replace it.",
+            )
+        )
+
+
+async def prepare(files: GuestFiles, text: str) -> Import:
+    """Check that a folder can be imported. Raises InvalidArgument."""
+    if not text.startswith("/") or "\0" in text:
+        raise InvalidArgument(coded("friend.relative", "Give the folder's absolute path."))
+    await _check_empty(files)
+    total = missing = 0
+    try:
+        folder = await asyncio.to_thread(Path(text).resolve, True)
+        root = await asyncio.to_thread(_root_in, folder)
+        async for name, size in _packs(folder):
+            total += size
+            missing += 0 if await files.find(name) else size
+    except OSError as error:
+        raise _unreadable(text, error) from error
+    space, used, _ = await files.status()
+    if space is not None and used + missing + 2 * len(root) > space:
+        raise _too_large()
+    return Import(folder, root, total)
+
+
+def _too_large() -> InvalidArgument:
+    return InvalidArgument(
+        coded("friend.too_large", "The backup is larger than the space that this friend has left.")
+    )
+
+
+async def _content(path: Path) -> AsyncIterator[bytes]:
+    with await asyncio.to_thread(path.open, "rb") as file:
+        while piece := await asyncio.to_thread(file.read, MIB):
+            yield piece
+
+
+async def _whole(content: bytes) -> AsyncIterator[bytes]:
+    yield content
+
+
+async def run(files: GuestFiles, job: Import) -> None:
+    """Copy the files, and record the outcome in `job`."""
+    try:
+        async for name, size in _packs(job.folder):
+            if await files.find(name) is None:
+                await files.put(name, size, _content(job.folder / name))
+            job.done_bytes += size
+        # A disk that was unplugged looks empty.
+        if await asyncio.to_thread(_root_in, job.folder) != job.root or (
+            job.done_bytes != job.total_bytes
+        ):
+            raise InvalidArgument(coded("friend.changed", "The folder changed during the import."))
+        await _check_empty(files)
+        for name in (ROOT_COPY, ROOT):
+            await files.put(name, len(job.root), _whole(job.root))
+    except QuotaExceeded:
+        job.error = _too_large().message
+    except OSError as error:
+        job.error = _unreadable(job.folder, error).message
+    except GarageLiteError as error:
+        job.error = error.message
+    finally:
+        job.is_running = False

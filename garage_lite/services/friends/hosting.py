@@ -1,0 +1,279 @@
+"""The host's side: keeps a guest's files as the objects of a vault, and serves them to the guest.
+
+The bucket has no access key. Its quota is the space offered, and counts old versions. Its lock is
+in governance mode, which binds the guest but lets the host's owner take the space back. Bodies
+share the node's memory budget with those of S3 clients, under the same rules for slow clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, Final
+
+from garage_lite.core.errors import (
+    BadContent,
+    BlockCorrupt,
+    BlockMissing,
+    InvalidArgument,
+    NoSuchBucket,
+    NoSuchKey,
+    NoSuchVersion,
+)
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.guests import GUEST_TAG, host_of
+from garage_lite.core.model.lifecycle import LifecycleRule, build_document
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.rowkeys import VersionTimestamp, timestamp_from_text
+from garage_lite.core.model.vault import VAULT_RULE
+from garage_lite.core.net.rpc.session import Handler, IncomingStream, RpcReply, RpcRequest
+from garage_lite.core.ports import Buffer
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker
+from garage_lite.core.store.objects.checksums import DigestSpec
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.store.versions.emptying import STEP_VERSIONS
+from garage_lite.core.store.versions.scan import START, page_after
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.frames import WireDamaged
+from garage_lite.core.wire.mux import BUSY, WINDOW_BYTES, PeerFailed
+from garage_lite.node import Node
+from garage_lite.services.backup.repository.root import ROOT
+from garage_lite.services.friends import protocol
+from garage_lite.services.friends.protocol import PAGE_FILES, VAULT_DAYS, Selector, Status
+
+BUCKET_PREFIX: Final = "friend-"
+_LOWEST_ID: Final = VersionId(bytes(VERSION_ID_BYTES))
+
+
+async def prepare_bucket(node: Node, name: str, space: int) -> BucketId:
+    """Make a friend's vault, or take over the one that a former friend of this name has left.
+
+    Raises InvalidArgument if another bucket has its name, and the errors of `Buckets`.
+    """
+    bucket, me = find_bucket(node, name), node.key.node.hex()
+    if bucket is not None:
+        await _configure(node, bucket.id, me, space)
+        return bucket.id
+    made = await node.buckets.create(global_alias=BUCKET_PREFIX + name, object_lock=True)
+    try:
+        await _configure(node, made, me, space)
+    except Exception:
+        await node.buckets.delete(made)
+        raise
+    return made
+
+
+def find_bucket(node: Node, name: str) -> Bucket | None:
+    """Return the vault for this name, if there is one. Raises InvalidArgument."""
+    try:
+        bucket = node.catalog.resolve(BUCKET_PREFIX + name)
+    except NoSuchBucket:
+        return None
+    if host_of(bucket) != node.key.node.hex():
+        raise InvalidArgument(
+            coded(
+                "friend.bucket_exists",
+                "The bucket {bucket} already exists. Choose another name for the friend.",
+                bucket=BUCKET_PREFIX + name,
+            )
+        )
+    return bucket
+
+
+async def _configure(node: Node, bucket: BucketId, me: str, space: int) -> None:
+    rule = LifecycleRule(
+        id=VAULT_RULE, enabled=True, prefix="", noncurrent_days=VAULT_DAYS, expired_marker=True
+    )
+    settings = {"lifecycle": build_document([rule]), "quotas": [space, None]}
+    await node.buckets.configure(bucket, {"tags": [[GUEST_TAG, me]], **settings})
+    await node.buckets.set_object_lock(bucket, DefaultRetention(LockMode.GOVERNANCE, VAULT_DAYS))
+
+
+async def delete_bucket(node: Node, bucket_id: BucketId) -> None:
+    """Delete a vault with all its versions. Raises GarageLiteError."""
+    with contextlib.suppress(NoSuchBucket):
+        bucket = node.catalog.bucket_by_id(bucket_id)
+        marker: VersionListMarker | None = START
+        while marker is not None:
+            page = await page_after(node.listing, bucket_id, marker, limit=STEP_VERSIONS)
+            keys = [DeleteKey(each.key, each.version_id, bypass=True) for each in page.entries]
+            await node.objects.delete_many(bucket, keys)
+            marker = page.next
+        await node.buckets.delete(bucket_id)  # It fails if a version was refused.
+
+
+class _Body:
+    """A stream as the body of a write, which fails unless it has the announced size."""
+
+    digests: frozenset[DigestSpec] = frozenset()
+
+    def __init__(self, size: int, pieces: AsyncIterator[Buffer]) -> None:
+        self.size = self._left = size
+        self._pieces = pieces
+
+    async def read(self) -> bytes:
+        try:
+            async with asyncio.timeout(protocol.STALL_SECONDS):
+                while (piece := await anext(self._pieces, None)) is not None and not piece:
+                    pass
+        except TimeoutError as error:
+            raise BadContent("The file has stopped arriving.") from error
+        self._left -= len(piece or b"")
+        if self._left < 0 or (piece is None and self._left):
+            raise BadContent("The file does not have the announced size.")
+        return bytes(piece or b"")
+
+    def finish(self, size: int, digests: Mapping[str, bytes]) -> None:
+        """The guest verifies its files itself."""
+
+
+def _time_us(entry: VersionEntry) -> int:
+    stamp = timestamp_from_text(entry.version_id)
+    return entry.mtime_ms * 1000 if stamp is None else stamp.clock
+
+
+class GuestFiles:
+    """The files of one guest. Each method may raise GarageLiteError."""
+
+    def __init__(self, node: Node, bucket_id: Callable[[], BucketId | None]) -> None:
+        self._node = node
+        self._bucket_id = bucket_id
+        self._writes = 0
+        self.handlers: dict[str, Handler] = {
+            protocol.STATUS: self._serve_status,
+            protocol.READ: self._serve_read,
+            protocol.WRITE: self._serve_write,
+            protocol.REMOVE: self._serve_remove,
+            protocol.LIST: self._serve_list,
+            protocol.HISTORY: self._serve_history,
+        }
+
+    @property
+    def bucket(self) -> Bucket:
+        if (bucket_id := self._bucket_id()) is not None:
+            with contextlib.suppress(NoSuchBucket):
+                return self._node.catalog.bucket_by_id(bucket_id)
+        raise PeerFailed(protocol.NO_SPACE, "no space is offered", 404)
+
+    async def status(self) -> Status:
+        bucket = self.bucket
+        usage = await self._node.storage.quotas.usage(bucket.id)
+        space, root = (bucket.quotas.value or [None])[0], await self.find(ROOT)
+        used = usage.version_bytes + usage.overhead_bytes(space or 0)
+        return Status(space, used, root and root.mtime_ms)
+
+    async def find(self, name: str, selector: Selector = None) -> ObjectVersion | None:
+        bucket, key = self.bucket.id, name.encode()
+        if isinstance(selector, int):
+            async for entry in self._first_versions(key, b"", selector):
+                return await self.find(name, entry.version_id) if entry.key == key else None
+            return None
+        try:
+            return await self._node.objects.head(bucket, key, selector)
+        except (NoSuchKey, NoSuchVersion):
+            return None
+
+    async def put(self, name: str, size: int, pieces: AsyncIterator[Buffer]) -> None:
+        await self._node.objects.put(PutRequest(self.bucket, name.encode(), _Body(size, pieces)))
+
+    async def _first_versions(
+        self, prefix: bytes, after: bytes, before_us: int
+    ) -> AsyncIterator[VersionEntry]:
+        """Yield the first version of each file that was first written before a time."""
+        marker: VersionListMarker | None = VersionListMarker(after, None)
+        first: VersionEntry | None = None
+        while marker is not None:
+            page = await page_after(self._node.listing, self.bucket.id, marker, prefix)
+            for entry in page.entries:
+                if first is not None and entry.key != first.key:
+                    yield first
+                    first = None
+                if not entry.is_marker and _time_us(entry) < before_us:
+                    first = entry
+            marker = page.next
+        if first is not None:
+            yield first
+
+    async def _serve_status(self, request: RpcRequest) -> Any:
+        return list(await self.status())
+
+    async def _serve_read(self, request: RpcRequest) -> Any:
+        name, selector, offset, length = protocol.read_request(request.payload)
+        version = await self.find(name, selector)
+        if version is None:
+            return None
+        end = min(offset + length, version.size)
+        content = self._content(version, offset, end) if offset < end else None
+        return RpcReply([version.timestamp.text, version.size], content)
+
+    async def _content(self, version: ObjectVersion, start: int, end: int) -> AsyncIterator[bytes]:
+        """Lost data is sent as zeros. The guest finds it damaged, and can still read the rest."""
+        try:
+            chunks = await self._node.objects.read(self.bucket.id, version, start, end)
+            async with contextlib.aclosing(chunks):
+                async for chunk in chunks:
+                    start += len(chunk)
+                    yield chunk
+        except (BlockMissing, BlockCorrupt):
+            yield bytes(end - start)
+
+    async def _serve_write(self, request: RpcRequest) -> None:
+        name, size = protocol.write_request(request.payload)
+        if request.stream is None:
+            raise WireDamaged("a request to write has no content")
+        if self._writes >= protocol.WRITES_MAX:
+            raise PeerFailed(BUSY, "too many files at once", 503)
+        if isinstance(request.stream, IncomingStream):
+            request.stream.widen(WINDOW_BYTES)  # One window does not fill 50 Mbps at 200 ms.
+        self._writes += 1
+        try:
+            await self.put(name, size, request.stream)
+        finally:
+            self._writes -= 1
+
+    async def _serve_remove(self, request: RpcRequest) -> None:
+        name = protocol.remove_request(request.payload)
+        if await self.find(name) is not None:
+            await self._node.objects.delete(self.bucket, name.encode())
+
+    async def _serve_list(self, request: RpcRequest) -> Any:
+        text, last, before_us = protocol.list_request(request.payload)
+        prefix, after = text.encode(), last.encode()
+        files: list[tuple[str, int]] = []
+        if before_us is not None:
+            async for first in self._first_versions(prefix, after, before_us):
+                if _add(files, first.key, first.size):
+                    break
+            return files
+        while True:
+            page = await self._node.listing.objects(
+                self.bucket.id, prefix=prefix, after=after, limit=PAGE_FILES
+            )
+            for entry in page.entries:
+                _add(files, entry.key, entry.size)
+            if files or page.next is None:
+                return files
+            after = page.entries[-1].key
+
+    async def _serve_history(self, request: RpcRequest) -> Any:
+        name, before_us = protocol.history_request(request.payload)
+        key, start = name.encode(), VersionTimestamp(before_us, 0, _LOWEST_ID)
+        marker = VersionListMarker(key, start.text)
+        page = await page_after(self._node.listing, self.bucket.id, marker, key, PAGE_FILES)
+        return [
+            [entry.version_id, None if entry.is_marker else entry.size]
+            for entry in page.entries
+            if entry.key == key
+        ]
+
+
+def _add(files: list[tuple[str, int]], key: bytes, size: int) -> bool:
+    """List a file, unless the host's owner has put it there under a name that no guest can use.
+    Return whether the page is full."""
+    if protocol.is_name(name := key.decode(errors="replace")):
+        files.append((name, size))
+    return len(files) >= PAGE_FILES

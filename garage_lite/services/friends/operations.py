@@ -1,0 +1,155 @@
+"""Operations on this node's friends. The service is loaded by the first that needs it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final
+
+from garage_lite.core.errors import NodeError
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.services.backup.operations import BACKUPS
+from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.services.friends.protocol import Status
+    from garage_lite.services.friends.service import Friends, Friendship
+
+FRIENDS: Final[ServiceKey[Lazy[Friends]]] = ServiceKey()
+_INVITATION_SECONDS: Final = 7 * 24 * 3600
+_INVITATION_SECONDS_MAX: Final = 30 * 24 * 3600
+_STATUS_SECONDS: Final = 5.0
+
+
+async def _friends(context: AdminContext) -> Friends:
+    return await context.services.require(FRIENDS).get()
+
+
+@reads("ListFriends", refresh=False)
+async def list_friends(context: AdminContext, fields: AdminFields) -> Any:
+    friends = await context.services.require(FRIENDS).existing()
+    found = sorted(friends.by_name.items()) if friends else []
+    return await asyncio.gather(*(_friend_json(context, each) for _, each in found))
+
+
+@changes("InviteFriend", password=True)
+async def invite(context: AdminContext, fields: AdminFields) -> Any:
+    text, space = fields.text("name"), fields.number("space")
+    seconds = fields.optional_number("expiresInSecs")
+    fields.end()
+    seconds = _INVITATION_SECONDS if seconds is None else seconds
+    if not 0 < seconds <= _INVITATION_SECONDS_MAX:
+        raise bad_request(coded("friend.expiry", "A code can last from 1 second to 30 days."))
+    friends = await _friends(context)
+    from garage_lite.services.friends.codes import are_local
+    from garage_lite.services.friends.record import normal_name
+
+    name = normal_name(text)
+    code = await friends.invite(name, space, seconds, context.facts.hostname)
+    return {
+        "name": name,
+        "code": code.encode(),
+        "addresses": [str(each) for each in code.addresses],
+        "isLocalOnly": are_local(code.addresses),
+        "expiresAt": format_date(friends.named(name).friend.expires_ms),
+    }
+
+
+@changes("AddFriend", password=True)
+async def add(context: AdminContext, fields: AdminFields) -> Any:
+    text, name = fields.text("code"), fields.optional_text("name")
+    space = fields.optional_number("space") or 0
+    fields.end()
+    friends = await _friends(context)
+    from garage_lite.services.friends.codes import decode
+    from garage_lite.services.friends.record import normal_name, suggested_name
+
+    code = decode(text)
+    name = normal_name(name) if name else suggested_name(getattr(code, "name", ""))
+    friendship = await friends.add(code, name, space)
+    with contextlib.suppress(NodeError, TimeoutError):  # The response says if there is no link.
+        await asyncio.wait_for(friendship.links.get(), _STATUS_SECONDS)
+    return await _friend_json(context, friendship)
+
+
+@changes("RemoveFriend", password=True)
+async def remove(context: AdminContext, fields: AdminFields) -> Any:
+    text, delete_backup = fields.text("name"), fields.flag("deleteBackup")
+    fields.end()
+    friends = await _friends(context)
+    friendship = friends.named(text)
+    name, here = friendship.friend.name, await _here_json(friendship)
+    # An unused vault is not worth keeping. One whose size is unknown is.
+    is_deleted = delete_backup or (here is not None and here["used"] == 0)
+    await friends.remove(name, delete_backup=is_deleted)
+    backups = context.services.find(BACKUPS)
+    if backups is not None and backups.record.find(friendship.backend.address):
+        await backups.clear_schedule(friendship.backend.address)
+    return {"name": name, "keptBucket": None if is_deleted or not here else here["bucket"]}
+
+
+@changes("GetFriendRecoveryCode", password=True, refresh=False)
+async def get_recovery_code(context: AdminContext, fields: AdminFields) -> Any:
+    name = fields.text("name")
+    fields.end()
+    return {"recoveryCode": (await _friends(context)).recovery_code(name).encode()}
+
+
+@changes("ImportFriendBackup", password=True, refresh=False)
+async def import_backup(context: AdminContext, fields: AdminFields) -> Any:
+    name, folder = fields.text("name"), fields.text("folder")
+    fields.end()
+    friends = await _friends(context)
+    await friends.start_import(name, folder)
+    return await _friend_json(context, friends.named(name))
+
+
+async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[str, Any]:
+    friend, links, job = friendship.friend, friendship.links, friendship.carried
+    if friend.key is None:
+        state = "invited" if context.clock.now_ms() < friend.expires_ms else "expired"
+    else:
+        state = "offline" if links.current is None else "online"
+    there = None
+    if friend.is_host:
+        there = _status_json(None)
+        with contextlib.suppress(NodeError, TimeoutError):  # The figures are then unknown.
+            if state == "online":
+                status = await asyncio.wait_for(friendship.backend.status(), _STATUS_SECONDS)
+                there = _status_json(status)
+    return {
+        "name": friend.name,
+        "state": state,
+        "expiresAt": format_date(friend.expires_ms) if friend.key is None else None,
+        "lastError": links.error.message if state == "offline" and links.error else None,
+        "here": await _here_json(friendship),
+        "there": there,
+        "import": job
+        and {
+            "isRunning": job.is_running,
+            "doneBytes": job.done_bytes,
+            "totalBytes": job.total_bytes,
+            "error": job.error,
+        },
+    }
+
+
+async def _here_json(friendship: Friendship) -> dict[str, Any] | None:
+    try:
+        bucket = friendship.files.bucket
+    except NodeError:
+        return None
+    status = None
+    with contextlib.suppress(NodeError):  # Without a quorum, the figures are unknown.
+        status = await friendship.files.status()
+    name = next((name for name, _ in bucket.aliases.items()), bucket.id.hex())
+    return {"bucket": name, **_status_json(status)}
+
+
+def _status_json(status: Status | None) -> dict[str, Any]:
+    space, used, last_run_ms = status or (None, None, None)
+    return {"space": space, "used": used, "lastRunAt": format_optional_date(last_run_ms)}

@@ -1,0 +1,195 @@
+"""Reads a backup with its recovery code. It needs no node, and never changes the backup.
+
+A thief has the guest's credentials, and may have removed or replaced any file. The host keeps those
+versions, so a recovery looks for the newest root that opens with the passphrase. Packs never
+change, so it reads the first version of each, even of a removed one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import cache
+from typing import Final, NamedTuple
+
+from garage_lite.core.errors import AccessDenied, StartupError
+from garage_lite.core.net.rpc.listener import Listener
+from garage_lite.core.net.rpc.session import Session
+from garage_lite.core.net.rpc.transport import Link, Unreachable
+from garage_lite.core.ports import Buffer, Entropy
+from garage_lite.core.tasks import in_background
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.services.backup.repository.backend import Backend, BackupFailed
+from garage_lite.services.backup.repository.keys import Keys, WrappedKey
+from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.repository.root import (
+    ROOT,
+    ROOT_BYTES_MAX,
+    ROOT_COPY,
+    Root,
+    open_root,
+    parse_root,
+)
+from garage_lite.services.friends.backend import FriendBackend
+from garage_lite.services.friends.codes import RecoveryCode, network_key
+from garage_lite.services.friends.link import FriendLink, Links, dial
+from garage_lite.services.friends.protocol import LATEST_US, Hello, Version
+from garage_lite.services.friends.record import key_pair
+
+_UNUSABLE, _LOCKED, _OPENED = 1, 2, 3
+_ROOTS_MAX: Final = 200
+"""Versions of the root that are tried. A code with a time skips a flood of them."""
+
+
+class State(NamedTuple):
+    """The backup as it was at some time."""
+
+    root: bytes | None
+    time_us: int = 0
+    """When the host received the root."""
+    until_us: int = LATEST_US
+    is_newest: bool = True
+
+
+class Recovered(NamedTuple):
+    connect: Callable[[], AbstractAsyncContextManager[Backend]]
+    earlier_ms: int | None
+    """If a newer state had to be skipped, the time of the one that was chosen."""
+
+
+@contextlib.asynccontextmanager
+async def connected(
+    code: RecoveryCode, entropy: Entropy, on_wait: Callable[[TcpAddress], None] = lambda _: None
+) -> AsyncIterator[FriendBackend]:
+    """Dial the host. If that fails, tell `on_wait` and listen for the host to dial."""
+    key = key_pair(code.seed)
+    listen = code.listen
+
+    async def greet(link: FriendLink, _: Hello) -> Hello:
+        if link.link.peer != code.host:
+            raise AccessDenied
+        links.add(link)
+        return Hello()
+
+    def session(link: Link) -> Session:
+        return FriendLink(link, {}, greet).session
+
+    async def open_link() -> FriendLink:
+        nonlocal listen
+        try:
+            link = await dial(code.addresses, code.host, key, code.secret, entropy, {})
+        except Unreachable:
+            if (address := listen) is not None:
+                listen = None
+                with contextlib.suppress(StartupError):  # The dial's error is the useful one.
+                    await listener.listen(address)
+                    links.is_patient = True
+                    on_wait(address)
+            raise
+        await link.send_hello(Hello())
+        return link
+
+    links = Links(open_link)
+    links.is_patient = False
+    listener = Listener(key, network_key(code.secret), entropy, session)
+    try:
+        async with in_background(links.run()):
+            yield FriendBackend(code.address, links)
+    finally:
+        await listener.close()
+
+
+async def root_versions(backend: FriendBackend, before_us: int) -> list[tuple[str, Version]]:
+    """Return the newest versions of both copies of the root before a time, newest first."""
+    found = [
+        (name, version)
+        for name in (ROOT, ROOT_COPY)
+        for version in await backend.history(name, before_us or LATEST_US)
+    ]
+    return sorted(found, key=lambda each: -each[1].time_us)[:_ROOTS_MAX]
+
+
+async def choose_state(
+    backend: FriendBackend, passphrase: str, before_us: int = 0, at_ms: int | None = None
+) -> State:
+    """Return the newest state that the passphrase opens, and that has a generation up to `at_ms`.
+
+    Failing that, return the state with which the restore reports the most helpful error.
+    """
+
+    @cache
+    def keys_of(wrapped: WrappedKey) -> Keys | None:
+        return Keys.unwrap(wrapped, passphrase)
+
+    def opened(data: bytes) -> tuple[int, Root | None]:
+        sealed = parse_root(data)
+        if sealed is None or sealed.wrapped is None:
+            return _UNUSABLE, None
+        keys = keys_of(sealed.wrapped)
+        root = None if keys is None else open_root(sealed, keys)
+        return (_LOCKED if root is None else _OPENED), root
+
+    best_rank, best = 0, State(None)
+    until_us = before_us or LATEST_US
+    for number, (name, version) in enumerate(await root_versions(backend, before_us)):
+        data = version.size and await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
+        if data:
+            rank, root = await asyncio.to_thread(opened, data)
+            state = State(data, version.time_us, until_us, number == 0)
+            made = [each.summary.made_ms for each in root.generations] if root else []
+            is_early = made and (at_ms is None or min(made) <= at_ms)
+            if is_early or (rank == _LOCKED and not passphrase):
+                return state
+            if rank + bool(made) > best_rank:
+                best_rank, best = rank + bool(made), state._replace(is_newest=True)
+        until_us = version.time_us
+    return best
+
+
+class EarlierBackend:
+    """A `Backend` that shows one state, and can't be written."""
+
+    is_offsite = True
+
+    def __init__(self, backend: FriendBackend, state: State) -> None:
+        self.address = backend.address
+        self._backend, self._state = backend, state
+
+    async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        if name in (ROOT, ROOT_COPY) and self._state.root is not None:
+            return self._state.root[offset : offset + length]
+        if name_in(name) is None:
+            return None
+        return await self._backend.read_selected(name, self._state.until_us, offset, length)
+
+    async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
+        async for batch in self._backend.files(directory, self._state.until_us):
+            yield [each for each in batch if name_in(each[0])]
+
+    async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        await self.remove(name)
+
+    async def remove(self, name: str) -> None:
+        raise BackupFailed("A recovery code only reads a backup.")
+
+
+async def recover(
+    code: RecoveryCode,
+    passphrase: str,
+    entropy: Entropy,
+    *,
+    at_ms: int | None = None,
+    on_wait: Callable[[TcpAddress], None] = lambda _: None,
+) -> Recovered:
+    """Choose a state, and return the way to read it. Raises BackupFailed."""
+    async with connected(code, entropy, on_wait) as backend:
+        state = await choose_state(backend, passphrase, code.before_us, at_ms)
+
+    @contextlib.asynccontextmanager
+    async def connect() -> AsyncIterator[Backend]:
+        async with connected(code, entropy) as backend:
+            yield EarlierBackend(backend, state)
+
+    return Recovered(connect, None if state.is_newest else state.time_us // 1000)

@@ -1,0 +1,174 @@
+"""Tests what a recovery code reads after a wipe, and the import of a carried folder."""
+
+import asyncio
+import os
+from dataclasses import replace
+
+import pytest
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.keys import Keys
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+from garage_lite.services.friends import link, recovery
+from garage_lite.services.friends.protocol import LATEST_US
+from tests.services.friends.boxes import (
+    ENTROPY,
+    PASSPHRASE,
+    SPACE,
+    listed,
+    new_keys,
+    pack_name,
+    root_file,
+    write_root,
+)
+from tests.waiting import until_async
+
+PACKS = {pack_name(1): b"one" * 2000, pack_name(2): b"two"}
+
+
+async def back_up(backend, keys):
+    for name, content in PACKS.items():
+        await backend.write(name, [content])
+    await write_root(backend, root := root_file(keys, 1000))
+    return {ROOT: root, **PACKS}
+
+
+async def recovered(code, passphrase=PASSPHRASE, **options):
+    """Return the files that a recovery sees, and whether it has skipped a newer state."""
+    found = await recovery.recover(code, passphrase, ENTROPY, **options)
+    async with found.connect() as backend:
+        names = [ROOT, *(name for name, _ in await listed(backend))]
+        with pytest.raises(BackupFailed, match="only reads"):
+            await backend.remove(ROOT)
+        return {n: await backend.read(n, 0, 10**6) for n in names}, found.earlier_ms is not None
+
+
+async def delete_all(backend):
+    for name, _ in await listed(backend, ""):
+        await backend.remove(name)
+
+
+async def overwrite_all(backend):
+    for name, _ in await listed(backend, ""):
+        await backend.write(name, [b"junk"])
+    await backend.write(pack_name(3), [b"junk"])
+
+
+async def replace_with_other_backups(backend):
+    await delete_all(backend)
+    for keys in (Keys(), new_keys("another passphrase")):
+        await write_root(backend, root_file(keys, 2000))
+    await write_root(backend, root_file(new_keys()))
+
+
+async def damage_only_packs(backend):
+    await backend.remove(pack_name(1))
+    await backend.write(pack_name(2), [b"junk"])
+
+
+@pytest.mark.parametrize(
+    "attack", [delete_all, overwrite_all, replace_with_other_backups, damage_only_packs]
+)
+async def test_a_recovery_sees_the_backup_as_it_was(pair, attack):
+    host, guest = pair
+    files = await back_up(guest.backend(), new_keys())
+    code = guest.friends.recovery_code("host")
+    assert await recovered(code) == (files, False)
+    await attack(guest.backend())
+    await guest.stop()
+    await host.stop()
+    await host.start()
+    assert await recovered(code) == (files, attack is not damage_only_packs)
+
+
+async def test_a_time_selects_the_state_before_a_valid_but_useless_backup(pair):
+    backend, keys = pair[1].backend(), new_keys()
+    files = await back_up(backend, keys)
+    await write_root(backend, junk := root_file(keys, 5000))
+    code = pair[1].friends.recovery_code("host")
+    assert (await recovered(code))[0][ROOT] == junk
+    attack_us = (await backend.history(ROOT_COPY, LATEST_US))[0].time_us
+    assert await recovered(replace(code, before_us=attack_us)) == (files, False)
+    assert await recovered(code, at_ms=4999) == (files, True)
+    assert (await recovered(code, at_ms=1))[0][ROOT] == junk
+
+
+async def test_a_wrong_passphrase_gets_the_root_that_says_so(pair):
+    files = await back_up(pair[1].backend(), new_keys())
+    await overwrite_all(pair[1].backend())
+    assert (await recovered(pair[1].friends.recovery_code("host"), "wrong"))[0] == files
+
+
+async def test_a_host_behind_nat_dials_the_recovery(new_box):
+    host, guest = await new_box(is_reachable=False), await new_box()
+    await host.friends.add(await guest.invite("host", 0), "guest", SPACE)
+    files = await back_up(guest.backend(), new_keys())
+    code, waits = guest.friends.recovery_code("host"), []
+    await guest.stop()
+    assert await recovered(code, on_wait=waits.append) == (files, False)
+    assert [each.port for each in waits] == [guest.port]
+
+
+async def test_a_new_node_takes_the_friendship_over(pair, new_box):
+    files = await back_up(pair[1].backend(), new_keys())
+    code, new = pair[1].friends.recovery_code("host"), await new_box()
+    await pair[1].stop()
+    await new.friends.add(code, "host", 0)
+    assert await new.backend().read(ROOT, 0, 10**6) == files[ROOT]
+
+
+async def test_a_thief_who_keeps_connecting_does_not_end_a_restore():
+    class Open:
+        def __init__(self, host):
+            self.link, self.remote_host, self.closed = self, host, asyncio.Future()
+
+        def close(self, why):
+            self.closed.set_result(why)
+
+    links, owner = link.LinkSet(), Open("owner")
+    for each in (owner, *(Open("thief") for _ in range(20))):
+        links.add(each)
+    assert not owner.closed.done() and len(links.links) == link.LINKS_MAX
+
+
+def folder_with(path, files):
+    for name, content in files.items():
+        (path / name).parent.mkdir(parents=True, exist_ok=True)
+        (path / name).write_bytes(content)
+    return str(path)
+
+
+async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pair, tmp_path):
+    host, guest = pair
+    files = {ROOT: root_file(new_keys(), 1000), **PACKS}
+    disk = tmp_path / "disk"
+    folder = folder_with(disk, {**files, "packs/01/notes.txt": b"other"})
+    folder_with(tmp_path / "private", {pack_name(4): b"the host's", "secret": b"the host's"})
+    (disk / "packs/03").mkdir()
+    (disk / pack_name(3)).symlink_to(tmp_path / "private/secret")
+    (disk / "packs/04").symlink_to(tmp_path / "private/packs/04")
+    await host.friends.start_import("guest", folder)
+    job = host.friends.named("guest").carried
+    await until_async(lambda: not job.is_running)
+    found = {
+        n: await guest.backend().read(n, 0, 10**6) for n, _ in await listed(guest.backend(), "")
+    }
+    assert job.error is None and found == {**files, ROOT_COPY: files[ROOT]}
+    with pytest.raises(InvalidArgument, match="already has a backup"):
+        await host.friends.start_import("guest", folder)
+
+
+async def test_an_unusable_folder_is_refused(new_box, tmp_path):
+    host = await new_box()
+    await host.invite(space=2_000_000)
+    large = {ROOT: root_file(new_keys(), 1), pack_name(1): os.urandom(2_000_000)}
+    for folder, message in [
+        ("disk", "absolute path"),
+        (str(tmp_path / "absent"), "can't read"),
+        (folder_with(tmp_path / "plain", {ROOT: root_file(Keys(), 1)}), "no encrypted backup"),
+        (folder_with(tmp_path / "large", large), "larger than the space"),
+    ]:
+        with pytest.raises(InvalidArgument, match=message):
+            await host.friends.start_import("guest", folder)
+    assert (await host.friends.named("guest").files.status()).used == 0
