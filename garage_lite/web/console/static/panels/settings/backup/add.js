@@ -79,6 +79,6 @@ export function AddDialog({ close, added }) {
       ${disk?.state === "full" && html`<${Field} label=${t("disk.erase", { disk: disk.name })} hint=${t("disk.erase_hint")} name="confirmation" required ...${VERBATIM} />`}
       ${chosen !== SERVER && html`<${Check} label=${t("destination.encrypt")} hint=${t("destination.encrypt_hint")} checked=${encrypt} onChange=${(event) => setEncrypt(event.target.checked)} />`}
       ${chosen !== SERVER && !encrypt && html`<${Notice} kind="warn">${t("backup.private")}<//>`}
-      ${locked === chosen && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}`}
-    <${IntervalField} /><${Password} autofocus=${false} />${forceField}<//>`;
+      ${locked === chosen && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}
+      <${IntervalField} /><${Password} autofocus=${false} />${forceField}`}<//>`;
 }
