@@ -68,7 +68,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
         expect(title).to_have_text("Your node is ready", timeout=60_000)
-        expect(page.get_by_text("Add a node in another location")).to_have_count(0)
+        expect(page.get_by_text("Add nodes only if")).to_have_count(0)
         limit_the_line(page, second)
     assert roles(first) == roles(second) == ["home", "parents"]
     layout = json.loads(second.cli("json-api", "GetClusterStatus"))
