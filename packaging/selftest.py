@@ -234,7 +234,10 @@ class Node:
 
     def cli(self, *words: str) -> str:
         command = [str(self.binary), "-c", str(self.config), *words]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=REPLY_SECONDS_MAX)
+        settings = {**os.environ, "GARAGE_BACKUP_PASSPHRASE": SECRET_KEY}
+        done = subprocess.run(
+            command, env=settings, capture_output=True, text=True, timeout=REPLY_SECONDS_MAX
+        )
         require(done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}")
         return done.stdout
 
@@ -355,6 +358,14 @@ def check_delete(port: int) -> None:
     require(b"<Key>small<" not in call(port, "GET", query="list-type=2").body, "listed still")
 
 
+def check_backup(node: Node, folder: Path) -> None:
+    """An encrypted backup needs SQLite and parts of libsodium that nothing else loads."""
+    node.cli("backup", "create", str(folder), "--encrypt")
+    stored = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
+    require(len(stored) > len(BIG), "the backup is smaller than the objects")
+    require(BIG[:32] not in stored, "the backup is not encrypted")
+
+
 def start(binary: Path, place: Path, *wrapper: str) -> str:
     """The first line of --version, said by a program that may unpack itself at `place`."""
     done = subprocess.run(
@@ -413,11 +424,17 @@ def selftest(binary: Path) -> None:
             check_claim(node)
             check_writes(node.ports.s3)
             check_reads(node.ports.s3)
+            check_backup(node, Path(name, "backup"))
             check_memory(process.pid, b"RssAnon", MEMORY_MIB_MAX)
         node.check_kill()
         with node.running():
             check_reads(node.ports.s3)
             check_delete(node.ports.s3)
+        Path(name, "restored").mkdir()
+        restored = Node(binary, Path(name, "restored"), free_ports())
+        restored.cli("backup", "restore", str(Path(name, "backup")))
+        with restored.running():
+            check_reads(restored.ports.s3)
 
 
 def main() -> None:
