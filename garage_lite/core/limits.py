@@ -193,14 +193,28 @@ MEMORY_STRAGGLERS: Final = 3 * MIB
 
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
 """Blocks that a backup reads at once."""
+BACKUP_PACK_BYTES: Final = 8 * MIB
+"""A backup's pack of data. Smaller ones would leave a distant link idle between requests."""
+BACKUP_METADATA_PACK_BYTES: Final = 2 * MIB
+BACKUP_PACKS_IN_MEMORY: Final = 2
+"""Two uploads at once keep a link busy while one of them waits for its response."""
 BACKUP_RANGE_BYTES: Final = 2 * MIB
-"""One request for a part of a backup's pack."""
+"""One request for a part of a backup's pack. A backup reads four at once."""
 BACKUP_SCRATCH_BYTES: Final = 2 * MIB
-"""The cache of a backup's temporary database."""
-MEMORY_BACKUP: Final = 2 * MEMORY_MEMTABLE + 2 * MIB + 2 * BACKUP_BLOCK_BYTES
-"""A backup: the unflushed rows of its snapshot, that snapshot's two caches, and its blocks with one
-copy each. Only a node that stores all data alone is backed up, so it shares its memory with the
-transfers between nodes."""
+"""The cache of a backup's temporary database. A query may take as much to sort, and again for a
+temporary table."""
+MEMORY_BACKUP: Final = (
+    (2 * MEMORY_MEMTABLE + 2 * MIB)
+    + (BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_BYTES + BACKUP_METADATA_PACK_BYTES)
+    + BACKUP_BLOCK_BYTES
+    + 3 * BACKUP_SCRATCH_BYTES
+)
+"""A backup: the unflushed rows and the caches of a single node's snapshot, the packs that it
+writes, the blocks that it reads, and its temporary database.
+
+It has no share of its own, and fits those of the transfers with clients and peers. A node whose
+caches are full may exceed the budget if those transfers are at their limits during a backup.
+"""
 _MEMORY_PEER_TRANSFERS: Final = (
     MEMORY_WINDOWS_IN
     + MEMORY_RELAYS // 2
@@ -211,6 +225,8 @@ _MEMORY_PEER_TRANSFERS: Final = (
 
 if SLOW_HASH_BYTES > MEMORY_BODY_BUFFERS:
     raise AssertionError("a slow hash does not fit what it is borrowed from")
+if MEMORY_BACKUP > MEMORY_BODY_BUFFERS + _MEMORY_PEER_TRANSFERS:
+    raise AssertionError("a backup does not fit what it is borrowed from")
 if (
     MEMORY_BASE
     + MEMORY_BODY_BUFFERS
@@ -226,7 +242,7 @@ if (
     + MEMORY_BACKGROUND
     + MEMORY_SLACK
     + MEMORY_MESSAGES_IN
-    + max(_MEMORY_PEER_TRANSFERS, MEMORY_BACKUP)
+    + _MEMORY_PEER_TRANSFERS
     > MEMORY_BYTES
 ):
     raise AssertionError("the memory shares exceed the budget")

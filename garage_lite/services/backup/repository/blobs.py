@@ -34,7 +34,7 @@ from blake3 import blake3
 from garage_lite.core.block.format import StoredBlock, compressed, plain_content
 from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import BACKUP_RANGE_BYTES, KIB, MIB
+from garage_lite.core.limits import BACKUP_PACKS_IN_MEMORY, BACKUP_RANGE_BYTES, KIB, MIB
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
@@ -46,8 +46,6 @@ from garage_lite.services.backup.repository.scratch import Scratch
 T = TypeVar("T")
 U = TypeVar("U")
 READS_MAX: Final = 4
-PACKS_IN_MEMORY: Final = 2
-"""Two uploads at once keep a link busy while one of them waits for its response."""
 DAMAGED_NAMED_MAX: Final = 100
 FILES_MAX: Final = 1 << 22
 """Ends a listing that would go on for ever. That many full packs hold 32 TiB."""
@@ -474,7 +472,7 @@ class BlobWriter:
         if kind in self._open and not self._open[kind].has_room_for(stored.size):
             self._write(self._open.pop(kind))
         if kind not in self._open:
-            while len(self._writing) >= PACKS_IN_MEMORY:
+            while len(self._writing) >= BACKUP_PACKS_IN_MEMORY:
                 await self._wait_for_oldest()
             self._open[kind] = PackBuilder(kind, self._random(16))
         self._open[kind].add(blob, stored)

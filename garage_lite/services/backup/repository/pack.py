@@ -22,7 +22,13 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.limits import BLOCK_BYTES_MAX, KIB, MIB
+from garage_lite.core.limits import (
+    BACKUP_METADATA_PACK_BYTES,
+    BACKUP_PACK_BYTES,
+    BLOCK_BYTES_MAX,
+    KIB,
+    MIB,
+)
 from garage_lite.core.ports import Buffer
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys
 
@@ -43,7 +49,11 @@ class Kind(IntEnum):
     INDEX = 2
 
 
-TARGET_BYTES: Final = {Kind.DATA: 8 * MIB, Kind.METADATA: 2 * MIB, Kind.INDEX: MIB}
+TARGET_BYTES: Final = {
+    Kind.DATA: BACKUP_PACK_BYTES,
+    Kind.METADATA: BACKUP_METADATA_PACK_BYTES,
+    Kind.INDEX: MIB,
+}
 """A pack is finished before a blob would take it past this size."""
 
 

@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import BACKUP_PACKS_IN_MEMORY, KIB, MIB
 from garage_lite.services.backup.repository import blobs as blobs_module
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import (
@@ -13,7 +13,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupFailed,
     DestinationFull,
 )
-from garage_lite.services.backup.repository.blobs import PACKS_IN_MEMORY, stored_form
+from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.keys import SEALED_SEGMENT_BYTES
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.repository.prune import prune
@@ -187,7 +187,7 @@ async def test_a_stalled_destination_holds_back_the_writer_and_cancelling_ends_a
             for number in range(10):
                 await writer.store(Kind.DATA, noise(number))
                 added += 1
-    assert added == PACKS_IN_MEMORY and asyncio.all_tasks() == tasks
+    assert added == BACKUP_PACKS_IN_MEMORY and asyncio.all_tasks() == tasks
 
 
 @simulated
