@@ -19,7 +19,8 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM
-from tests.release.nodes import request
+from tests.release.nodes import ROOT, TreeNode, request
+from tests.release.released_code import released_tree  # noqa: F401
 from tests.services.backup.machine import command
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import SimHost
@@ -214,3 +215,36 @@ def test_secrets_from_files_and_the_environment_come_back(machine, monkeypatch):
     assert admin(machine, "GET", "ListBuckets")[0] == 200
     assert request(machine.admin_port, "GET", "/metrics").status == 403
     assert "photos" in machine.cli("bucket", "list")
+
+
+@pytest.mark.parametrize("released_tree", ["ee5fa55e"], indirect=True)
+def test_a_schedule_survives_an_update_and_its_rollback(released_tree, tmp_path):  # noqa: F811
+    node, old, new = TreeNode(tmp_path / "node", copies=1), tmp_path / "old", tmp_path / "new"
+
+    def restart_with(tree):
+        node.stop()
+        node.tree = tree
+        node.start()
+        return node.asked("GetBackupStatus")
+
+    def has_backed_up():
+        return (found := node.asked("GetBackupStatus"))["lastGood"] and not found["isRunning"]
+
+    node.tree = released_tree
+    try:
+        node.start()
+        node.lay_out()
+        node.asked("SetBackupSchedule", {"folder": str(old), "intervalSeconds": 3600})
+        until(has_backed_up)
+        before = node.asked("GetBackupStatus")["schedule"]
+        status = restart_with(ROOT)
+        assert status["schedule"] == before and status["destinations"][0]["suggestsHistory"]
+        further = {"destination": str(new), "add": True, "encrypt": True, "passphrase": "mine"}
+        node.asked("SetBackupSchedule", further)
+        assert node.cli("backup", "run").count("Keeps:") == 2
+        assert restart_with(released_tree)["schedule"]["folder"] == str(old)
+        kept, added = restart_with(ROOT)["destinations"]
+        assert (kept["generations"], kept["suggestsHistory"]) == (1, True)
+        assert added["isEncrypted"] and not added["suggestsHistory"]
+    finally:
+        node.kill()
