@@ -186,8 +186,8 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     command("backup", "verify", folder, check=True)
 
 
-def test_this_command_backs_up_a_node_that_still_runs_the_release(release, tmp_path):
-    """As after a package update without a restart. The release then verifies that backup."""
+def test_this_command_backs_up_a_node_of_the_release_once_that_has_stopped(release, tmp_path):
+    """As after a package update without a restart. The release then leaves that backup alone."""
     node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")
     node.tree = released = extract_release(release, tmp_path)
     try:
@@ -196,14 +196,19 @@ def test_this_command_backs_up_a_node_that_still_runs_the_release(release, tmp_p
         data = FeatureDataset(node)
         data.write_catalog()
         data.call("PUT", "/plain/block", IMPORTED["block"])
-        node.tree = ROOT
-        for copied in (1, 0):
-            assert f"Copied {copied} of 1 blocks" in node.cli("backup", "create", folder)
-        node.stop()
-        node.start()
         node.cli("backup", "create", folder)
+        node.tree = ROOT
+        with pytest.raises(AssertionError, match="Restart it with this version, or stop it"):
+            node.cli("backup", "create", folder)
         node.tree = released
         assert "intact" in node.cli("backup", "verify", folder)
-        assert "is complete" in node.cli("backup", "create", folder)
+        node.stop()
+        node.tree = ROOT
+        assert "Copied 0 of 1 blocks" in node.cli("backup", "create", folder)
+        node.tree = released
+        with pytest.raises(AssertionError, match="written by a newer version"):
+            node.cli("backup", "create", folder)
+        node.tree = ROOT
+        assert "intact" in node.cli("backup", "verify", folder)
     finally:
         node.kill()

@@ -178,10 +178,10 @@ async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
     from garage_lite.cli.local.backup_location import location_of, time_ms
+    from garage_lite.services.backup.export_source import backup_source
     from garage_lite.services.backup.generations import choose, shown_time
     from garage_lite.services.backup.host import Host
     from garage_lite.services.backup.opening import open_repository
-    from garage_lite.services.export.from_backup import backup_source
 
     host, values, name = Host(), context.values, context.values["bucket"]
     others = (values["rpc_host"], values["metadata_dir"], values["data_dir"] or None)
@@ -197,7 +197,7 @@ async def _open_backup(
     made = shown_time(generation)
     output.line(f"Exporting {name} from the backup in {location.address}, as of {made}.")
     output.progress.show("Reading the metadata")
-    return await stack.enter_async_context(backup_source(host, repository, generation, name, keys))
+    return await stack.enter_async_context(backup_source(repository, generation, name, keys))
 
 
 def _named_keys(path: str) -> KeyFile:

@@ -7,6 +7,7 @@ nodes          cluster membership, invitations and the storage limit
 bucket         the `bucket` commands
 protection     the `bucket` commands for Object Lock and the presets
 bucket_restore `bucket restore` and `bucket restore-status`
+backup_files   `backup browse` and `backup restore-files`
 key            the `key` commands
 admin_token    the `admin-token` commands
 access         a bucket's policy, public access block and object ACLs

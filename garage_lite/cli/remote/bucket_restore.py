@@ -39,7 +39,7 @@ async def restore(context: Context, api: Api) -> None:
     except CommandFailed as error:
         raise CommandFailed(f"cannot restore to {format_time(to)}: {error}") from error
     job = await _follow(api, values["bucket"], job)
-    _check_outcome(job, "object", "restored")
+    check_outcome(job, "object", "restored")
     if not (job["restored"]["objects"] or job["deleted"]["objects"]):
         print("\nThere is nothing to change.")
     elif job["preview"]:
@@ -67,7 +67,7 @@ async def status(context: Context, api: Api) -> None:
     restores = [job for job in jobs if not job["preview"]]
     if not restores:
         raise CommandFailed("This node has no report of a restore of this bucket.")
-    _check_outcome(await _follow(api, name, restores[0]), "object", "restored")
+    check_outcome(await _follow(api, name, restores[0]), "object", "restored")
 
 
 async def _follow(api: Api, name: str, job: Job) -> Job:
@@ -86,7 +86,7 @@ async def _follow(api: Api, name: str, job: Job) -> Job:
 
     stop = _command("bucket", "restore-status", name, "--cancel")
     interrupted = f"\nThe node continues. To stop it, run: {stop}"
-    job = await _wait(api, "ListBucketRestores", job, progress, interrupted=interrupted)
+    job = await wait_for_job(api, "ListBucketRestores", job, progress, interrupted=interrupted)
     _print_report(job)
     return job
 
@@ -110,7 +110,7 @@ async def purge_writes(context: Context, api: Api) -> None:
     for title, time in (("After:", job["after"]), ("Before:", job["before"])):
         rows += [(title, f"{format_time(time)} ({format_time_utc(time)})")] if time else []
     print_table(rows)
-    job = await _wait(
+    job = await wait_for_job(
         api,
         "ListBucketPurges",
         job,
@@ -122,7 +122,7 @@ async def purge_writes(context: Context, api: Api) -> None:
     )
     _print_purge(job)
     _advise_after_purge(name, job, is_chosen=bool(key or values["all_keys"]))
-    _check_outcome(job, "version", "removed")
+    check_outcome(job, "version", "removed")
 
 
 def _print_purge(job: Job) -> None:
@@ -132,7 +132,7 @@ def _print_purge(job: Job) -> None:
         (f"Delete markers {verb}", job["deleteMarkers"]),
         (f"Unfinished uploads {verb}", job["uploads"]),
     ]
-    _print_tallies(job, tallies, [], "Cannot be removed")
+    print_tallies(job, tallies, [], "Cannot be removed")
     rows: list[Row] = []
     for each in job["writers"]:
         name = "(deleted)" if each["name"] is None else each["name"]
@@ -175,7 +175,7 @@ def _time(option: str, text: str) -> str:
     return moment.isoformat(timespec="milliseconds")
 
 
-async def _wait(
+async def wait_for_job(
     api: Api, listing: str, job: Job, progress: Callable[[Job], str], **on_ctrl_c: Any
 ) -> Job:
     """Show a job's warnings, and its progress until it ends. Return its final state."""
@@ -202,10 +202,10 @@ def _print_report(job: Job) -> None:
     if job["preview"]:
         titles = ("To restore", "To mark as deleted", "Cannot be restored")
     tallies = list(zip(titles, (job["restored"], job["deleted"]), strict=False))
-    _print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], titles[2])
+    print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], titles[2])
 
 
-def _print_tallies(job: Job, tallies: list[tuple[str, Any]], more: list[Row], failed: str) -> None:
+def print_tallies(job: Job, tallies: list[tuple[str, Any]], more: list[Row], failed: str) -> None:
     rows: list[Row] = [
         (f"{title}:", f"{tally['objects']} ({format_size(tally['bytes'])})")
         for title, tally in tallies
@@ -224,7 +224,7 @@ def _print_keys(title: str, lines: list[str], total: int) -> None:
         print(f"... and {total - len(lines)} more")
 
 
-def _check_outcome(job: Job, noun: str, verb: str) -> None:
+def check_outcome(job: Job, noun: str, verb: str) -> None:
     """Raise CommandFailed if the job did not do all that it was asked to."""
     if job["state"] != "finished":
         reason = job["error"] or "It was canceled."

@@ -29,6 +29,10 @@ metadata, so a backup does not depend on how the block store arranges its files.
     filling        writes a generation into the stores of that node
     derived        derives the rows that a generation leaves out
     reading        reads a set of blobs from a backup of either format
+    export_source  one bucket of a generation, as a source of objects
+    browsing       lists the buckets, folders and objects of a generation
+    file_restore   the job that copies objects into the running node
+    file_operations the admin operations for these two
     healing        replaces the lost blocks of a single node from its backups
     service        the running node's part: snapshots, the hold on blocks and the schedule
     operations     the admin operations

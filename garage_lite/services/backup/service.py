@@ -175,11 +175,8 @@ class BackupService:
         await self._note_fields(address, failure=failure)
 
     @contextlib.asynccontextmanager
-    async def source(self) -> AsyncIterator[BackupSource]:
-        """Serve as the source of one backup. Raises BackupFailed."""
-        await _import("running")
-        from garage_lite.services.backup.running import node_source
-
+    async def exclusively(self) -> AsyncIterator[Host]:
+        """Be the only one on this node to use a backup. Raises BackupFailed."""
         try:
             async with asyncio.timeout(BUSY_SECONDS):
                 await self._exclusive.acquire()
@@ -188,12 +185,22 @@ class BackupService:
                 "Another backup of this node is running. Try again when it has finished."
             ) from None
         try:
-            async with node_source(
-                self._host, self._node, self._hostname, self._console_directory, self._note
-            ) as source:
-                yield source
+            yield self._host
         finally:
             self._exclusive.release()
+
+    @contextlib.asynccontextmanager
+    async def source(self) -> AsyncIterator[BackupSource]:
+        """Serve as the source of one backup. Raises BackupFailed."""
+        await _import("running")
+        from garage_lite.services.backup.running import node_source
+
+        names = self._hostname, self._console_directory
+        async with (
+            self.exclusively(),
+            node_source(self._host, self._node, *names, self._note) as source,
+        ):
+            yield source
 
     # --- the destinations
 

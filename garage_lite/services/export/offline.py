@@ -72,12 +72,15 @@ class Rows(Protocol):
 class StoredSource(Generic[P], ABC):
     """A bucket in rows that do not change. A subclass reads its blocks, by places of type P."""
 
-    def __init__(self, rows: Rows, bucket_id: BucketId, keys: ClusterKeys) -> None:
-        """This blocks."""
+    def __init__(
+        self, rows: Rows, bucket_id: BucketId, keys: ClusterKeys, listed: bytes | None = None
+    ) -> None:
+        """`listed` is the start of the object rows to list, if not all. This blocks."""
         self._rows = rows
         self._cluster_keys = keys
         self._reading_rows = asyncio.Lock()
         self._prefix = rowkeys.in_bucket(Table.OBJECT, bucket_id)
+        self._listed = listed or self._prefix
         self._gaps = rows.gaps(self._prefix, after_prefix(self._prefix))
         settings = _decoded(
             rows.get(rowkeys.catalog_row(Table.BUCKET, bucket_id)),
@@ -136,7 +139,7 @@ class StoredSource(Generic[P], ABC):
             return await in_thread(lambda: next(iterator, None))
 
     async def rows(self) -> AsyncIterator[Sequence[tuple[bytes, bytes]]]:
-        batches = self._rows.scan(self._prefix, after_prefix(self._prefix))
+        batches = self._rows.scan(self._listed, after_prefix(self._listed))
         while (batch := await self._next(batches)) is not None:
             yield list(zip(*batch, strict=True))
 
@@ -268,12 +271,17 @@ def _decoded(value: bytes | None, decode: Callable[[bytes], T]) -> T | None:
     return None
 
 
-def find_bucket(rows: Rows, name: str, where: str) -> BucketId:
-    """Find a bucket by global alias, else by local alias, else by id prefix."""
+def _global_aliases(rows: Rows) -> dict[Any, list[str]]:
     aliases: dict[Any, list[str]] = {}
     for row, value in _with_prefix(rows, rowkeys.catalog_row(Table.ALIAS, b"")):
         if (alias := _decoded(value, Alias.decode)) is not None and alias.target.value:
             aliases.setdefault(alias.target.value, []).append(key_text(rowkeys.rest_of(row)))
+    return aliases
+
+
+def bucket_names(rows: Rows) -> dict[BucketId, list[str]]:
+    """Return the global and local aliases of each bucket that is not deleted."""
+    aliases = _global_aliases(rows)
     names = {bucket: [*aliases.get(bucket, ())] for bucket in _buckets_with_objects(rows)}
     for row, value in _with_prefix(rows, rowkeys.catalog_row(Table.BUCKET, b"")):
         bucket_id = rowkeys.bucket_of(row)
@@ -286,6 +294,12 @@ def find_bucket(rows: Rows, name: str, where: str) -> BucketId:
         names[bucket_id] = list(dict.fromkeys([*aliases.get(bucket_id, ()), *own, *local]))
         if bucket.deleted:
             del names[bucket_id]
+    return names
+
+
+def find_bucket(rows: Rows, name: str, where: str) -> BucketId:
+    """Find a bucket by global alias, else by local alias, else by id prefix."""
+    aliases, names = _global_aliases(rows), bucket_names(rows)
     matches = (
         [bucket for bucket in names if name in aliases.get(bucket, ())]
         or [bucket for bucket in names if name in names[bucket]]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
@@ -83,7 +83,7 @@ class ExportSource(Protocol):
         ...
 
 
-async def entries(source: ExportSource) -> AsyncIterator[Entry | DamagedEntry]:
+async def entries(source: ExportSource) -> AsyncGenerator[Entry | DamagedEntry, None]:
     """Yield the live versions and delete markers in key order, newest first within a key."""
     name, live, current = None, LiveVersionFilter(), True
     async for batch in source.rows():

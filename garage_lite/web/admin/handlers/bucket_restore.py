@@ -35,13 +35,13 @@ async def restore_bucket(context: AdminContext, fields: AdminFields) -> Any:
 
 @reads("ListBucketRestores", "bucketId")
 async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
-    return [_restore_json(job) for job in await _reports(context, fields, RestoreJob.kind)]
+    return [_restore_json(job) for job in await job_reports(context, fields, RestoreJob.kind)]
 
 
 @changes("CancelBucketRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
-    return _restore_json(await _cancel(context, fields, RestoreJob.kind, missing))
+    return _restore_json(await cancel_job(context, fields, RestoreJob.kind, missing))
 
 
 @reads("PreviewBucketPurge", post=Body.WHOLE)
@@ -57,13 +57,13 @@ async def purge_writes(context: AdminContext, fields: AdminFields) -> Any:
 
 @reads("ListBucketPurges", "bucketId")
 async def list_purges(context: AdminContext, fields: AdminFields) -> Any:
-    return [_purge_json(context, job) for job in await _reports(context, fields, PurgeJob.kind)]
+    return [_purge_json(context, job) for job in await job_reports(context, fields, PurgeJob.kind)]
 
 
 @changes("CancelBucketPurge", password=False)
 async def cancel_purge(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no purge of this bucket with that id."
-    return _purge_json(context, await _cancel(context, fields, PurgeJob.kind, missing))
+    return _purge_json(context, await cancel_job(context, fields, PurgeJob.kind, missing))
 
 
 async def _start_purge(context: AdminContext, fields: AdminFields, *, preview: bool) -> Any:
@@ -89,24 +89,24 @@ def _refuse_key_name(context: AdminContext, text: str) -> None:
             )
 
 
-async def _reports(context: AdminContext, fields: AdminFields, kind: str) -> list[BucketReport]:
+async def job_reports(context: AdminContext, fields: AdminFields, kind: str) -> list[BucketReport]:
     bucket = fields.text("bucketId")
     fields.end()
     return (await context.bucket_jobs.get()).of(existing_bucket(context, bucket).id, kind)
 
 
-async def _cancel(
+async def cancel_job(
     context: AdminContext, fields: AdminFields, kind: str, missing: str
 ) -> BucketReport:
     wanted = fields.text("id")
-    for job in await _reports(context, fields, kind):
+    for job in await job_reports(context, fields, kind):
         if job.id == wanted:
             (await context.bucket_jobs.get()).cancel(job)
             return job
     raise bad_request(missing)
 
 
-def _job_json(job: BucketReport) -> dict[str, Any]:
+def job_json(job: BucketReport) -> dict[str, Any]:
     return {
         "id": job.id,
         "bucketId": job.bucket_id,
@@ -126,7 +126,7 @@ def _job_json(job: BucketReport) -> dict[str, Any]:
 
 
 def _restore_json(job: BucketReport) -> dict[str, Any]:
-    return _job_json(job) | {
+    return job_json(job) | {
         "prefix": job.request["prefix"],
         "to": format_date(job.request["to_ms"]),
         "unchanged": job.unchanged,
@@ -141,7 +141,7 @@ def _purge_json(context: AdminContext, job: BucketReport) -> dict[str, Any]:
 
     after_ms, before_ms, writer = PurgeScope(**job.request)
     by_count = sorted(job.writers.items(), key=lambda item: -item[1].count)
-    return _job_json(job) | {
+    return job_json(job) | {
         "after": format_date(after_ms),
         "before": None if before_ms is None else format_date(before_ms),
         "accessKeyId": writer,

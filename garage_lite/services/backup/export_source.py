@@ -16,7 +16,15 @@ from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.disk.lsm.salvage import Gap, ReadableRows
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model.guests import is_guest_bucket
-from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
+from garage_lite.core.model.rowkeys import (
+    KEY_END,
+    Table,
+    after_prefix,
+    escape,
+    in_bucket,
+    table_of,
+    timestamp_of,
+)
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.table.specs import SUFFIX_BYTES
@@ -25,44 +33,64 @@ from garage_lite.services.backup.generations import settings_of
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.repository.backend import BackupDamaged
+from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.scratch import Scratch, open_scratch
-from garage_lite.services.backup.repository.tables import Manifest, read_manifest, scan
+from garage_lite.services.backup.repository.tables import Chunk, Manifest, read_manifest, scan
 from garage_lite.services.backup.settings import saved_files
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, StoredSource, find_bucket
 from garage_lite.services.export.source import ExportFailed, Unreadable
 
-_BUCKET_TABLES: Final = (Table.OBJECT, Table.INLINE, Table.PAGE, Table.PART_LIST)
+_FEW_ROWS: Final = 8
+"""For up to this many versions, only their own rows are copied instead of the whole bucket's."""
 _BATCH_ROWS: Final = 256
-_WHERE: Final = "in this backup"
+WHERE: Final = "in this backup"
 
 
-class _CopiedRows:
+class CopiedRows:
     """`Rows` in a database. An external value reads as empty; see `blob_of`."""
 
     losses: Sequence[str] = ()
     notes: Sequence[str] = ()
 
-    def __init__(self, scratch: Scratch) -> None:
-        """Once the rows are copied, one thread at a time may call the blocking methods."""
+    def __init__(self, scratch: Scratch, blobs: Blobs, manifest: Manifest) -> None:
+        """While no rows are being copied, one thread at a time may call the blocking methods."""
         self._scratch, self._db = scratch, scratch.db
+        self._blobs, self._manifest = blobs, manifest
 
-    async def copy(
-        self, repository: Repository, manifest: Manifest, table: Table, prefix: bytes
-    ) -> None:
+    def chunks(self, table: int) -> Sequence[Chunk]:
+        return self._manifest.tables.get(table, ())
+
+    async def copy(self, prefix: bytes) -> None:
+        """Copy the rows whose keys start with `prefix`."""
         await self._scratch.query(
             "CREATE TABLE IF NOT EXISTS rows (key PRIMARY KEY, value, blob) WITHOUT ROWID"
         )
-        batches = scan(
-            repository.blobs, manifest.tables.get(table, ()), prefix, after_prefix(prefix)
-        )
+        batches = scan(self._blobs, self.chunks(table_of(prefix)), prefix, after_prefix(prefix))
         async with contextlib.aclosing(batches):
             async for rows in batches:
                 await self._scratch.for_each(
                     "INSERT OR REPLACE INTO rows VALUES (?, ?, ?)",
                     ((k, v, None) if isinstance(v, bytes) else (k, b"", v[0]) for k, v in rows),
                 )
+
+    async def copy_objects(self, bucket: BucketId, listed: bytes) -> None:
+        """Copy the object rows that start with `listed`, and the rows that lead to their data."""
+        await self.copy(listed)
+        few = await self._rows_in(Table.OBJECT, _FEW_ROWS + 1)
+        ids = [b""] if len(few) > _FEW_ROWS else [timestamp_of(key).id for key, _ in few]
+        for table in (Table.INLINE, Table.PART_LIST):
+            for each in ids:
+                await self.copy(in_bucket(table, bucket) + each)
+        if await self._rows_in(Table.PART_LIST, 1):  # Each part has an id of its own.
+            ids = [b""]
+        for each in ids:
+            await self.copy(in_bucket(Table.PAGE, bucket) + each)
+
+    async def _rows_in(self, table: Table, most: int) -> list[tuple[bytes, bytes]]:
+        statement = "SELECT key, value FROM rows WHERE key >= ? AND key < ? LIMIT ?"
+        return await self._scratch.query(statement, bytes((table,)), bytes((table + 1,)), most)
 
     def _field(self, name: str, key: bytes) -> bytes | None:
         found = self._db.execute(f"SELECT {name} FROM rows WHERE key = ?", [key]).fetchone()
@@ -86,16 +114,16 @@ class _CopiedRows:
 
 class BackupExportSource(StoredSource[tuple[BlockHash]]):
     def __init__(
-        self, repository: Repository, rows: Rows, bucket: BucketId, keys: ClusterKeys
+        self, repository: Repository, rows: Rows, bucket: BucketId, keys: ClusterKeys, listed: bytes
     ) -> None:
-        super().__init__(rows, bucket, keys)
+        super().__init__(rows, bucket, keys, listed)
         self._repository = repository
 
     def _locate(self, block: BlockHash) -> tuple[BlockHash]:
         return (block,)
 
     def _inline(self, row: bytes) -> bytes | tuple[BlockHash] | None:
-        blob = self._rows.blob_of(row) if isinstance(self._rows, _CopiedRows) else None
+        blob = self._rows.blob_of(row) if isinstance(self._rows, CopiedRows) else None
         return self._rows.get(row) if blob is None else (BlockHash(blob),)
 
     async def _read_block(self, place: tuple[BlockHash]) -> bytes:
@@ -108,23 +136,41 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
 
 
 @contextlib.asynccontextmanager
-async def backup_source(
-    host: Host, repository: Repository, generation: Generation, name: str, keys: ClusterKeys
-) -> AsyncIterator[BackupExportSource]:
-    """Find a bucket as `find_bucket` does. The backup's cluster keys are added to `keys`.
+async def open_rows(repository: Repository, generation: Generation) -> AsyncIterator[Rows]:
+    """Provide at least the buckets and their aliases. Raises ExportFailed or GarageLiteError."""
+    async with contextlib.AsyncExitStack() as stack:
+        if generation.format1 is not None:
+            yield await _extracted_rows(repository.host, repository, generation, stack)
+            return
+        manifest = await read_manifest(repository.blobs, generation.manifest)
+        scratch = await stack.enter_async_context(open_scratch())
+        rows = CopiedRows(scratch, repository.blobs, manifest)
+        for table in (Table.BUCKET, Table.ALIAS):
+            await rows.copy(bytes((table,)))
+        yield rows
 
-    Raises ExportFailed or GarageLiteError.
+
+@contextlib.asynccontextmanager
+async def backup_source(
+    repository: Repository,
+    generation: Generation,
+    name: str,
+    keys: ClusterKeys,
+    prefix: bytes = b"",
+    is_one_key: bool = False,
+) -> AsyncIterator[BackupExportSource]:
+    """Provide the objects of a bucket whose keys start with `prefix`, or are equal to it.
+
+    The backup's cluster keys are added to `keys`. Raises ExportFailed or GarageLiteError.
     """
     async with contextlib.AsyncExitStack() as stack:
-        rows: Rows
         try:
             saved = saved_files(await settings_of(repository, generation))
-            if generation.format1 is None:
-                rows = _CopiedRows(await stack.enter_async_context(open_scratch()))
-                bucket = await _copy_bucket(repository, generation, rows, name)
-            else:
-                rows = await _extracted_rows(host, repository, generation, stack)
-                bucket = await in_thread(find_bucket, rows, name, _WHERE)
+            rows = await stack.enter_async_context(open_rows(repository, generation))
+            bucket = await in_thread(find_bucket, rows, name, WHERE)
+            listed = in_bucket(Table.OBJECT, bucket) + escape(prefix) + KEY_END * is_one_key
+            if isinstance(rows, CopiedRows):
+                await rows.copy_objects(bucket, listed)
         except BackupDamaged as error:
             raise ExportFailed(
                 f"this generation of the backup is damaged: {error.message}. Choose an earlier one"
@@ -132,24 +178,12 @@ async def backup_source(
             ) from error
         if CLUSTER_KEYS_NAME in saved:
             keys.add(decode_key_file(saved[CLUSTER_KEYS_NAME], "the backup").keys.secrets())
-        source = await in_thread(BackupExportSource, repository, rows, bucket, keys)
+        source = await in_thread(BackupExportSource, repository, rows, bucket, keys, listed)
         facts = source.bucket
         if facts.settings is not None and is_guest_bucket(facts.settings):
             raise ExportFailed(f"{name} holds a friend's backup, which backups leave out.")
         facts.damage += [f"The backup is incomplete. {each}." for each in generation.problems[:1]]
         yield source
-
-
-async def _copy_bucket(
-    repository: Repository, generation: Generation, rows: _CopiedRows, name: str
-) -> BucketId:
-    manifest = await read_manifest(repository.blobs, generation.manifest)
-    for table in (Table.BUCKET, Table.ALIAS):
-        await rows.copy(repository, manifest, table, bytes((table,)))
-    bucket = await in_thread(find_bucket, rows, name, _WHERE)
-    for table in _BUCKET_TABLES:
-        await rows.copy(repository, manifest, table, in_bucket(table, bucket))
-    return bucket
 
 
 async def _extracted_rows(

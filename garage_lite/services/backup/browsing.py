@@ -1,0 +1,108 @@
+"""Lists the buckets of a generation, and the folders and current objects of one of them."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left, bisect_right
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from operator import attrgetter, itemgetter
+from typing import Final
+
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model import rowkeys
+from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
+from garage_lite.core.model.rowkeys import Table, after_prefix
+from garage_lite.services.backup.export_source import WHERE, CopiedRows, open_rows
+from garage_lite.services.backup.opening import Repository
+from garage_lite.services.backup.repository.blobs import Blobs
+from garage_lite.services.backup.repository.root import Generation
+from garage_lite.services.backup.repository.tables import Chunk, Row, read_chunk
+from garage_lite.services.export.exporter import in_thread
+from garage_lite.services.export.offline import Rows, bucket_names, find_bucket
+
+PAGE_ENTRIES: Final = 500
+EXAMINED_MAX: Final = 20_000
+"""A page ends after this many rows, even if they are all of deleted objects."""
+
+NextRow = Callable[[bytes], Awaitable[Row | None]]
+"""Returns the first object row at or after a position."""
+
+
+@dataclass(slots=True)
+class Page:
+    bucket: BucketId
+    folders: list[bytes] = field(default_factory=list)
+    objects: list[tuple[bytes, ObjectVersion]] = field(default_factory=list)
+    next: bytes | None = None
+    """The `start` of the next page, if there may be one."""
+
+
+async def list_buckets(repository: Repository, generation: Generation) -> dict[BucketId, list[str]]:
+    """Return the names of each bucket. Raises ExportFailed or GarageLiteError."""
+    async with open_rows(repository, generation) as rows:
+        return await in_thread(bucket_names, rows)
+
+
+async def list_folder(
+    repository: Repository, generation: Generation, name: str, prefix: bytes, start: bytes = b""
+) -> Page:
+    """List a bucket as S3 does with the delimiter "/". Raises ExportFailed or GarageLiteError."""
+    async with open_rows(repository, generation) as rows:
+        page = Page(await in_thread(find_bucket, rows, name, WHERE))
+        next_row: NextRow = partial(in_thread, _first_row, rows)
+        if isinstance(rows, CopiedRows):
+            next_row = _ChunkCursor(repository.blobs, rows.chunks(Table.OBJECT)).first_row
+        await _fill(page, next_row, prefix, start)
+    return page
+
+
+async def _fill(page: Page, next_row: NextRow, prefix: bytes, start: bytes) -> None:
+    in_bucket = rowkeys.in_bucket(Table.OBJECT, page.bucket)
+    first = in_bucket + rowkeys.escape(prefix)
+    position, name, live, examined = max(first, in_bucket + start), None, LiveVersionFilter(), 0
+    while (row := await next_row(position)) is not None and row[0].startswith(first):
+        key, value = row
+        assert isinstance(value, bytes), "an object row is never external"
+        examined += 1
+        if rowkeys.object_name_of(key) != name:
+            if len(page.folders) + len(page.objects) == PAGE_ENTRIES or examined > EXAMINED_MAX:
+                page.next = key[len(in_bucket) :]
+                return
+            name, live = rowkeys.object_name_of(key), LiveVersionFilter()
+            await asyncio.sleep(0)
+        version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
+        if not live.admit(version):
+            position = key + b"\0"
+            continue
+        position = after_prefix(rowkeys.object_prefix_of(key))
+        if version.has_data and (slash := name.find(b"/", len(prefix))) >= 0:
+            page.folders.append(name[: slash + 1])
+            position = after_prefix(in_bucket + rowkeys.escape(page.folders[-1]))
+        elif version.has_data:
+            page.objects.append((name, version))
+
+
+def _first_row(rows: Rows, position: bytes) -> Row | None:
+    batches = rows.scan(position, bytes((Table.OBJECT + 1,)))
+    return next(((keys[0], values[0]) for keys, values in batches if keys), None)
+
+
+class _ChunkCursor:
+    """Reads only the chunks that a listing stops in, each once."""
+
+    def __init__(self, blobs: Blobs, chunks: Sequence[Chunk]) -> None:
+        self._blobs, self._chunks = blobs, chunks
+        self._at = -1
+        self._rows: list[Row] = []
+
+    async def first_row(self, position: bytes) -> Row | None:
+        """The positions must not decrease."""
+        low = bisect_right(self._chunks, position, key=attrgetter("first")) - 1
+        for at in range(max(low, self._at, 0), len(self._chunks)):
+            if at != self._at:
+                self._at, self._rows = at, await read_chunk(self._blobs, self._chunks[at])
+            if (found := bisect_left(self._rows, position, key=itemgetter(0))) < len(self._rows):
+                return self._rows[found]
+        return None
