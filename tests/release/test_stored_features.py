@@ -7,6 +7,8 @@ import threading
 
 import pytest
 
+from garage_lite.services.backup.generations import format_utc
+from garage_lite.system import SystemClock
 from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import BACKUP_FOLDER, RELEASES
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
@@ -178,12 +180,26 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
         (state / name).unlink()
     command("backup", "restore", folder, "--directory", state, check=True)
     assert damage_found(node) == []
+
+    def exported(name, *words):
+        command("-c", node.config, "export", "plain", tmp_path / name, *words)
+        paths = (path for path in (tmp_path / name).rglob("*") if path.is_file())
+        return {path.name: path.read_bytes() for path in paths if path.suffix != ".jsonl"}
+
+    from_disks = exported("disks", "--offline")
+    assert len(from_disks) > 3 and exported("unconverted", "--from-backup", folder) == from_disks
+    made = format_utc(SystemClock().now_ms())
     node.start()
     assert changed_answers(node, manifest) == []
     check_login(node, manifest)
     check_locks(Client(node, manifest))
-    assert "Copied 0 " in node.cli("backup", "create", str(folder))
+    assert "Copied 0 " in node.cli("backup", "create", str(folder), "--keep-last", "2")
     command("backup", "verify", folder, check=True)
+    node.stop()
+    shutil.rmtree(node.storage)
+    command("backup", "restore", folder, "--directory", state, "--to", made, check=True)
+    assert damage_found(node) == []
+    assert exported("converted", "--from-backup", folder, "--to", made) == from_disks
 
 
 def test_this_command_backs_up_a_node_of_the_release_once_that_has_stopped(release, tmp_path):

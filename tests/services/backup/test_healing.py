@@ -1,6 +1,7 @@
 """A single node that replaces its lost blocks with those in its backups."""
 
 import asyncio
+import contextlib
 import errno
 
 import pytest
@@ -11,11 +12,12 @@ from garage_lite.core.health.losses import LossKind
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.services.backup.healing import PAUSE_US_MAX, PAUSE_US_MIN, Healer, pause_us
 from garage_lite.services.backup.location import Location
+from tests.services.backup.machine import BUCKET
 from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, simulated
 from tests.services.backup.varied_data import doctor
 from tests.services.backup.world import FOLDER, content
-from tests.waiting import until_async
+from tests.waiting import until, until_async
 
 BACKUP = Location(FOLDER)
 
@@ -100,3 +102,18 @@ async def test_a_full_disk_only_delays_the_healing():
 
 def test_the_pause_is_bounded():
     assert (pause_us(0), pause_us(10**6)) == (PAUSE_US_MIN, PAUSE_US_MAX)
+
+
+@pytest.mark.tier("slow")
+def test_a_running_node_heals_itself_and_records_an_event(machine):
+    folder, data = str(machine.usb / "backup"), content(1, 100)
+    machine.call("PUT", "cat.jpeg", data)
+    machine.asked("SetBackupSchedule", {"folder": folder, "intervalSeconds": 3600})
+    until(lambda: (now := machine.asked("GetBackupStatus"))["lastGood"] and not now["isRunning"])
+    machine.stop()
+    (pack,) = machine.directory.rglob("*.pack")
+    pack.write_bytes(pack.read_bytes().replace(data[:64], bytes(64)))
+    machine.start()
+    with contextlib.closing(machine.client()) as client:
+        until(lambda: client.call("GET", BUCKET, "cat.jpeg").body == data, 90)
+    until(lambda: f"recovered lost data from the backup in {folder}" in machine.cli("events"), 90)

@@ -1,6 +1,6 @@
 """Browsing a generation, and restoring its objects into the running node."""
 
-import errno
+import os
 import re
 
 import pytest
@@ -109,7 +109,7 @@ async def test_damage_fails_its_objects_and_a_full_disk_ends_the_job():
         assert [(key, "is damaged" in why) for key, why in report.failures] == [("1", True)]
         assert await read(node, "files", "1") == b"newer"
         await node.buckets.create(global_alias="copy")
-        host.files.fail_if(lambda call, path: errno.ENOSPC * (call == "write" and "data" in path))
+        host.files.capacity = host.files.used_bytes()
         full = await restore_files(running, "copy")
         assert full.state is JobState.FAILED and "full" in full.error
 
@@ -148,6 +148,7 @@ async def test_a_listing_shows_what_the_node_listed(page_entries, monkeypatch):
         assert await listed(b"gone/") == []
 
 
+@pytest.mark.tier("slow")
 def test_the_manual_brings_back_a_folder_of_a_deleted_bucket(machine):
     folder, data = str(machine.usb / "backup"), content(1, 100)
     machine.call("PUT", "2026/cat.jpeg", data)
@@ -156,13 +157,16 @@ def test_the_manual_brings_back_a_folder_of_a_deleted_bucket(machine):
     until(lambda: (now := machine.asked("GetBackupStatus"))["lastGood"] and not now["isRunning"])
     for key in ("2026/cat.jpeg", "2025/dog.jpeg", ""):
         machine.call("DELETE", key)
+    env = {**os.environ, "GARAGE_CONFIG_FILE": str(machine.config)}
     (browse,) = examples("restore-files.md", "Looking into a backup")
-    assert re.search(r"photos +[0-9a-f]{16}\n.*2026/cat.jpeg", machine.follow(browse), re.S)
+    assert re.search(r"photos +[0-9a-f]{16}\n.*2026/cat.jpeg", machine.follow(browse, env), re.S)
     with pytest.raises(AssertionError, match="no bucket fotos was found in this backup"):
         machine.cli("backup", "restore-files", folder, "fotos")
     assert machine.asked("ListBuckets") == []
     (restore,) = examples("restore-files.md", "Restoring into the running node")
-    assert re.search(r"Created the bucket photos.*Restored: +1 ", machine.follow(restore), re.S)
+    assert re.search(
+        r"Created the bucket photos.*Restored: +1 ", machine.follow(restore, env), re.S
+    )
     machine.cli("bucket", "allow", BUCKET, "--read", "--key", "owner")
     assert machine.call("GET", "2026/cat.jpeg") == data
     assert b"dog" not in machine.call("GET")
