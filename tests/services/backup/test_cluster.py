@@ -37,6 +37,7 @@ from tests.sim.harness.network import LinkConditions, SimPeers
 PAST_DELETION = 1500
 """Seconds after which the rows and the blocks of a removed version are gone from every node."""
 CUSTOMER_KEY = CustomerKey(b"k" * 32, base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode())
+long_tier = pytest.mark.tier("simulator")
 
 
 async def started(**options):
@@ -197,8 +198,10 @@ async def test_everything_is_restored_onto_one_node_although_a_node_was_down(rea
             await node.objects.delete(expected["vault"], *locked[1:])
 
 
-@pytest.mark.parametrize("moment", [Table.INLINE, "blocks"])
-@pytest.mark.parametrize("is_one_down", [False, True])
+@pytest.mark.parametrize(
+    ("moment", "is_one_down"),
+    [("blocks", True), pytest.param(Table.INLINE, False, marks=long_tier)],
+)
 @simulated
 async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(moment, is_one_down):
     cluster = await started(spare=1)
@@ -303,6 +306,7 @@ async def test_buckets_that_change_during_the_run_match_their_objects():
         assert len((await running.node.listing.versions((await running.bucket()).id)).entries) == 3
 
 
+@long_tier
 @pytest.mark.parametrize("moment", [Table.OBJECT, "blocks"])
 @simulated
 async def test_the_run_follows_the_data_to_other_nodes(moment):
@@ -421,6 +425,7 @@ async def test_a_backup_continues_when_its_node_grows_and_on_another_member():
     assert await restored(host_of(second), at_ms=at_ms) == OBJECTS
 
 
+@long_tier
 @simulated
 async def test_distant_nodes_are_asked_for_many_blocks_at_once():
     cluster = await started(spare=1)

@@ -255,9 +255,10 @@ async def test_damage_to_any_file_is_found_and_repaired(harm):
             else:
                 host.files.spoil(path, 0)
             damage = (await host.verify()).damage
-            if harm != "remove":  # Nothing depends on an index file, so it may be missing.
+            if harm != "remove" and pack.INDEXES not in path:
                 assert any(path.removeprefix(f"{FOLDER}/") in each for each in damage.named)
-            assert damage.count or pack.INDEXES in path
+            # Nothing depends on an index file, so a missing one is not noticed.
+            assert damage.count or (harm == "remove" and pack.INDEXES in path)
             await node.back_up()
         assert (await host.verify()).damage.count == 0
         assert not (await describe(host, LOCATION)).damage_found
@@ -454,27 +455,27 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
     host = SimHost()
     async with host.running() as node, in_background(node.service.run_schedule()):
         await node.put(a=content(1))
-        await node.service.set_schedule("/usb/hourly", HOUR, False)
+        await node.service.set_schedule("/usb/scheduled", 120, False)
         await asyncio.sleep(60)
         await node.back_up()
         await node.put(b=content(2))
-        await asyncio.sleep(HOUR)
+        await asyncio.sleep(150)
     other = host.new_machine()
     await other.restore()
-    newer = (await other.root("/usb/hourly")).generations[0]
+    newer = (await other.root("/usb/scheduled")).generations[0]
     async with other.running() as node, in_background(node.service.run_schedule()):
         await node.back_up()
         await asyncio.sleep(60)
         assert "holds a newer backup" in node.service.record.schedule.failure.message
-        await node.service.set_schedule("/usb/hourly", HOUR, False)
-        await asyncio.sleep(2 * HOUR)
-        assert await restored(other, path="/usb/hourly", last_complete=True) == {
+        await node.service.set_schedule("/usb/scheduled", 120, False)
+        await asyncio.sleep(300)
+        assert await restored(other, path="/usb/scheduled", last_complete=True) == {
             "a": content(1),
             "b": content(2),
         }
         await node.node.workers.losses.accept(set(LossKind))
-        await asyncio.sleep(HOUR)
-        newest, *older = (await other.root("/usb/hourly")).generations
+        await asyncio.sleep(150)
+        newest, *older = (await other.root("/usb/scheduled")).generations
         assert newest.is_complete and newest.summary.objects == 1 and newer in older
 
 
