@@ -8,6 +8,8 @@ read is used and the generation is incomplete.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
@@ -45,6 +47,8 @@ from garage_lite.services.backup.source import (
     StoredRow,
     position_of,
 )
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 RETRY_SECONDS: Final = (1, 2, 4, 8, 16)
@@ -107,10 +111,10 @@ class ClusterSource(LocalSource):
             kept = ((state_row(name), self._node.state.get(name)) for name in _KEPT_STATE)
             return Page([(key, value) for key, value in kept if value and start <= key < end], None)
         rows, resume = page_of(await self._read(ReadOp.RANGE, start, end, PAGE_ROWS))
-        if resume is not None and rows and table_of(start) in (Table.OBJECT, Table.PART):
+        if resume is not None and table_of(start) in (Table.OBJECT, Table.PART):
             # A write between two pages would move a version from the second page to the first.
-            last = bloom_prefix_of(rows[-1][0])
-            if rows[0][0] < last:
+            last = bloom_prefix_of(resume[:-1])
+            if start < last:
                 return Page([row for row in rows if row[0] < last], last)
         return Page(rows, resume)
 
@@ -189,8 +193,10 @@ class ClusterSource(LocalSource):
             try:
                 if store.files.has(block):
                     return await store.files.get_stored(block)
-            except StorageFailed:
-                await store.queue_if_missing(block)
+            except StorageFailed as error:
+                log.warning("A block is backed up from another node: %s", error.message)
+                with contextlib.suppress(StorageFailed):  # The scrub then finds it.
+                    await store.queue_if_missing(block)
             try:
                 return await coordinator.fetcher.fetch(block)
             except (StorageFailed, Unavailable):

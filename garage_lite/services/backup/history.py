@@ -21,7 +21,6 @@ from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
 from garage_lite.services.backup.repository.root import Generation
 
-HISTORY: Final = "history"
 RESTORED_STATE: Final = "restored backup"
 ADVICE: Final = (
     "See `garage-lite loss list`. Restore what you need first, or keep this folder and choose"

@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from garage_lite.core.cluster.sync.losses import UNACCEPTED_FACT
+from garage_lite.core.block.pack_format import pack_path
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.health.losses import Loss, LossKind
@@ -32,7 +32,7 @@ from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, 
 from tests.sim.cases.contents import content_of
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import fast_forward
-from tests.sim.harness.network import LinkConditions, SimPeers
+from tests.sim.harness.network import LinkConditions
 
 PAST_DELETION = 1500
 """Seconds after which the rows and the blocks of a removed version are gone from every node."""
@@ -371,11 +371,13 @@ async def test_what_every_node_has_lost_is_named_unless_the_backup_has_it():
     async def lose(node):
         rows = in_bucket(Table.INLINE, (await node.catalog.find("photos")).id)
         await node.metadata.drop_range(rows, after_prefix(rows))
-        for data in (content(3), OBJECTS["b"], *[content(4)] * (node is reader.running)):
+        for data in (content(3), OBJECTS["b"]):
             await node.storage.blocks.store.files.delete(first_block(data))
 
     for machine in cluster.nodes:
         await machine.run(lose)
+    at = reader.running.storage.blocks.store.files.index.location(first_block(content(4)))
+    reader.files.rot(pack_path("/node/data", at.pack), at.start + 9)
     assert (await back_up(reader)).generation.problems == [
         "Blocks that no reachable node has: 1",
         "Incomplete object: photos/a",
@@ -386,23 +388,15 @@ async def test_what_every_node_has_lost_is_named_unless_the_backup_has_it():
 
 
 @simulated
-async def test_an_unaccepted_loss_on_any_node_makes_the_run_incomplete(monkeypatch):
-    cluster = await started()
-    machines = {machine.id: machine for machine in cluster.nodes}
-
-    def facts_of(peers, node):
-        return {UNACCEPTED_FACT: machines[node].running.workers.losses.tracker.has_unaccepted_loss}
-
-    monkeypatch.setattr(cluster_source, "Mesh", SimPeers)
+async def test_an_unaccepted_loss_of_the_node_makes_the_run_incomplete():
+    """tests/cluster/test_backup_losses.py has the loss of another node."""
+    machine = (await started()).nodes[0]
     loss = Loss(LossKind.WRITES_DISCARDED, 1, ("a detail",), is_final=True)
-    monkeypatch.setattr(SimPeers, "facts_of", facts_of, raising=False)
-    first, second, _ = cluster.nodes
-    for machine, words in ((first, "a detail"), (second, second.id.hex()[:16])):
-        await machine.run(lambda node: node.losses.record(loss))
-        (problem,) = (await back_up(first)).generation.problems
-        assert words in problem and "loss accept" in problem
-        await machine.run(lambda node: node.workers.losses.accept(set(LossKind)))
-    assert (await back_up(first)).generation.is_complete
+    await machine.run(lambda node: node.losses.record(loss))
+    (problem,) = (await back_up(machine)).generation.problems
+    assert "a detail" in problem and "loss accept" in problem
+    await machine.run(lambda node: node.workers.losses.accept(set(LossKind)))
+    assert (await back_up(machine)).generation.is_complete
 
 
 @simulated

@@ -8,7 +8,7 @@ are held in memory, and SSTables are streamed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -46,12 +46,11 @@ from garage_lite.core.lsm.manifest import (
     FORMAT,
     LsmManifest,
     SSTableEntry,
-    encode_manifest,
 )
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import live_rows, without_ranges
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
-from garage_lite.core.ports import Buffer, Files, OpenMode
+from garage_lite.core.ports import Buffer, Files
 
 REDUNDANCY_CHECK: Final = "redundancy"
 """The check that reports damage which parity or the manifest's copy repairs without any loss."""
@@ -178,39 +177,6 @@ class ExaminedStore:
         for offset in range(0, len(content), MIB):
             content[offset : offset + MIB] = reader.read_at(offset, MIB)
         return content
-
-    def file_sizes(self) -> dict[str, int]:
-        """Return the sizes, by name, of the files that a copy of the store needs.
-
-        They are the sizes for `read_file`. Raises OSError.
-        """
-        sizes = {
-            name: self.files.file_size(f"{self.directory}/{name}")
-            for name in self.files.names(self.directory)
-            if name == MANIFEST
-            or parse_file_number(name, LOG_PREFIX) is not None
-            or parse_file_number(name, SSTABLE_PREFIX) in self._opened
-        }
-        if self.stored_manifest is not None:
-            sizes[MANIFEST] = len(encode_manifest(self.stored_manifest))
-        for sstable in self._opened.values():
-            if reader := self._repairing_reader(sstable):
-                sizes[sstable.path.rpartition("/")[2]] = reader.size()
-        return dict(sorted(sizes.items()))
-
-    def read_file(self, name: str, offset: int, length: int) -> bytes:
-        """Read part of a file, repaired as far as redundancy allows. Raises OSError."""
-        if name == MANIFEST and self.stored_manifest is not None:
-            return encode_manifest(self.stored_manifest)[offset : offset + length]
-        sstable = self._opened.get(parse_file_number(name, SSTABLE_PREFIX) or 0)
-        if sstable is not None and (reader := self._repairing_reader(sstable)):
-            return reader.read_at(offset, length)
-        with closing(self.files.open(f"{self.directory}/{name}", OpenMode.READ)) as file:
-            return file.read_at(offset, length)
-
-    def _repairing_reader(self, sstable: SSTableFile) -> RepairingReader | None:
-        is_damaged = sstable in self.repairable or sstable.number in self.gaps
-        return sstable.repairing_reader() if is_damaged else None
 
     def open_sstables(self) -> None:
         """Open the SSTables, so that `get` and `scan` can read their rows."""

@@ -427,7 +427,7 @@ def test_either_manifest_suffices_after_a_power_cut() -> None:
 @pytest.mark.parametrize("name", ["segment-", "parity-", MANIFEST, MANIFEST_COPY])
 def test_offline_tools_read_through_damage_and_the_doctor_repairs_it(kind: str, name: str) -> None:
     files, sstable, good = a_store()
-    path, manifest = named(files, name)[0], content(files, FIRST)
+    path = named(files, name)[0]
     DAMAGE[kind](files, path, (files.file_size(path) - 1) // PAGE_BYTES * PAGE_BYTES)
     files = copied(files)
     with closing(ReadableRows(files, DIRECTORY, OPTIONS.suffix_bytes)) as exported:
@@ -436,8 +436,6 @@ def test_offline_tools_read_through_damage_and_the_doctor_repairs_it(kind: str, 
     found, findings = look(files)
     assert [(each.check, each.where) for each in findings.reported] == [(REDUNDANCY_CHECK, path)]
     assert rows_of(found) == MODEL and not found.losses
-    copy = {name: found.read_file(name, 0, size) for name, size in found.file_sizes().items()}
-    assert (copy[sstable.rpartition("/")[2]], copy[MANIFEST]) == (good, manifest)
     assert not files.journal, "a check changes nothing"
     assert repair(found)
     found.close()
