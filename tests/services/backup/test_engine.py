@@ -259,7 +259,7 @@ async def test_damage_to_any_file_is_found_and_repaired(harm):
                 assert any(path.removeprefix(f"{FOLDER}/") in each for each in damage.named)
             # Nothing depends on an index file, so a missing one is not noticed.
             assert damage.count or (harm == "remove" and pack.INDEXES in path)
-            await node.back_up()
+            await node.back_up(retention=ONLY_THE_LAST)  # No run repairs an older generation.
         assert (await host.verify()).damage.count == 0
         assert not (await describe(host, LOCATION)).damage_found
         assert await restored(host) == OBJECTS
