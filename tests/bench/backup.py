@@ -128,9 +128,13 @@ def scheduled_backup(node, destination):
         stdout=subprocess.DEVNULL,
         check=True,
     )
-    while (status := node.asked("GetBackupStatus")["destinations"][0])["lastGood"] is None:
+
+    def is_done():
+        (status,) = node.asked("GetBackupStatus")["destinations"]
         assert status["lastError"] is None, status["lastError"]
-        time.sleep(0.5)
+        return status["lastGood"]
+
+    until(is_done, 24 * 3600, pause=0.5)
     seconds, cpu = time.monotonic() - began, server.cpu_seconds() - before
     peak.done.set()
     peak.join()

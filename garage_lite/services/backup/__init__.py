@@ -3,6 +3,7 @@
 The package reaches blocks only through the block store, and finds them by the references in the
 metadata, so a backup does not depend on how the block store arranges its files.
 
+    errors         the error that every part may raise
     repository/    the files of a backup, in any destination
     backends/      the kinds of destination
     location       the address of a destination, and what opens it

@@ -15,7 +15,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked, try_lock
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ports import Clock, Entropy, Files
-from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.errors import BackupFailed
 from garage_lite.system import SystemClock, SystemEntropy
 
 T = TypeVar("T")

@@ -5,12 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from typing import Protocol
 
-from garage_lite.core.errors import NodeError
 from garage_lite.core.ports import Buffer
-
-
-class BackupFailed(NodeError):
-    """The backup, verification or restore failed."""
+from garage_lite.services.backup.errors import BackupFailed as BackupFailed
 
 
 class DestinationFull(BackupFailed):
