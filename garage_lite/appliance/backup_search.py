@@ -64,6 +64,18 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
     ] or [replace(place, problem=f"The first backup in {place.path} has not finished.")]
 
 
+async def _at_friend(text: str, typed: str | None) -> tuple[Location, bool]:
+    """Return the location for a recovery code, and whether it shows an earlier state."""
+    from garage_lite.services.backup.passphrase import normal_passphrase
+    from garage_lite.services.friends.codes import decode_recovery
+    from garage_lite.services.friends.recovery import recover
+
+    code, passphrase = decode_recovery(text), typed and normal_passphrase(typed)
+    found = await recover(code, passphrase or "", Host().entropy)
+    location = Location(code.address, passphrase, encrypt=True, connect=found.connect)
+    return location, found.earlier_ms is not None
+
+
 async def _described(places: list[FoundBackup]) -> list[FoundBackup]:
     """Return the newest generation in each folder."""
     return [
@@ -148,6 +160,9 @@ class BackupSearch:
         """Yield the location at which a backup can be read. Raises Refused, InvalidArgument."""
         from garage_lite.services.backup.passphrase import normal_passphrase
 
+        if access.recovery_code is not None:
+            yield (await _at_friend(access.recovery_code, access.passphrase))[0]
+            return
         async with contextlib.AsyncExitStack() as stack:
             address = normal_address(backup.path) if backup.is_offsite else backup.path
             if backup.volume:
@@ -164,6 +179,10 @@ class BackupSearch:
     async def generations(self, backup: FoundBackup, access: BackupAccess) -> list[FoundBackup]:
         """Like `read_generations`, at the place of `backup`. Raises Refused."""
         try:
+            if access.recovery_code is not None:
+                location, is_earlier = await _at_friend(access.recovery_code, access.passphrase)
+                found = await read_generations(FoundBackup(location.address), location)
+                return [replace(each, is_earlier=is_earlier) for each in found]
             async with self.located(backup, access) as location:
                 return await read_generations(backup, location)
         except GarageLiteError as error:

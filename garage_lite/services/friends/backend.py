@@ -15,7 +15,6 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import BUSY, PeerFailed
@@ -189,26 +188,17 @@ class FriendBackend:
     def _refusal(self, error: PeerFailed) -> BackupFailed:
         if error.code == "QuotaExceeded":
             return DestinationFull(
-                coded(
-                    "friend.full",
-                    "The space at {address} is full. Ask your friend for more. Files that were"
-                    " deleted or replaced there still count for {days} days.",
-                    address=self.address,
-                    days=protocol.VAULT_DAYS,
-                )
+                f"The space at {self.address} is full. Ask your friend for more. Files that were"
+                f" deleted or replaced there still count for {protocol.VAULT_DAYS} days."
             )
         if error.code == "DiskFull":
-            return DestinationFull(
-                coded("friend.disk_full", "The disk of {address} is full.", address=self.address)
-            )
+            return DestinationFull(f"The disk of {self.address} is full.")
         if error.code == protocol.NO_SPACE:
             return no_space(self.address)
         return self._failure(printable(error.message[:300]))
 
     def _failure(self, why: str) -> BackupFailed:
-        return BackupFailed(
-            coded("friend.failed", "{address} has failed: {why}", address=self.address, why=why)
-        )
+        return BackupFailed(f"A call to {self.address} has failed: {why}")
 
 
 async def _read_piece(
@@ -238,28 +228,14 @@ async def _read_piece(
 
 
 def no_space(address: str) -> BackupFailed:
-    return BackupFailed(
-        coded("friend.no_space", "{address} offers no space for a backup.", address=address)
-    )
+    return BackupFailed(f"{address} offers no space for a backup.")
 
 
 def unreachable(address: str, error: Exception) -> BackupFailed:
     why = printable(str(error)[:1000]) or "no answer"
     if isinstance(error, NotKnown):
         return BackupFailed(
-            coded(
-                "friend.not_known",
-                "{address} does not know this box. Your friend may have removed it, or another"
-                " device has that address now: {why}",
-                address=address,
-                why=why,
-            )
+            f"{address} does not know this box. Your friend may have removed it, or another device"
+            f" has that address now: {why}"
         )
-    return BackupFailed(
-        coded(
-            "friend.unreachable",
-            "{address} can't be reached. Ask your friend whether the box is on: {why}",
-            address=address,
-            why=why,
-        )
-    )
+    return BackupFailed(f"{address} can't be reached. Ask your friend whether the box is on: {why}")

@@ -24,6 +24,7 @@ from garage_lite.services.backup.repository.root import (
     Summary,
     encode_root,
 )
+from garage_lite.services.friends import codes, recovery
 from garage_lite.services.friends.service import Friends
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.node_settings import settings
@@ -109,3 +110,13 @@ async def write_root(backend, content):
 
 async def listed(backend, directory="packs"):
     return [each async for batch in backend.files(directory) for each in batch]
+
+
+async def wipe(code):
+    """Do what a thief can with the guest's credentials."""
+    async with recovery.connected(codes.decode_recovery(code), ENTROPY) as backend:
+        files = await listed(backend, "")
+        for name, _ in files:
+            await backend.write(name, [b"junk"])
+            await backend.remove(name)
+        assert len(files) > 3 and not await listed(backend, "")

@@ -179,5 +179,5 @@ async def test_a_malformed_response_fails_the_call(pair, endpoint, reply):
     host.friends.named("guest").files.handlers[endpoint] = answer
     await guest.stop()
     backend = (await guest.start()).backend()
-    with pytest.raises(BackupFailed, match="friend:host has failed"):
+    with pytest.raises(BackupFailed, match="to friend:host has failed"):
         await (backend.read("a", 0, 9) if endpoint == protocol.READ else listed(backend))

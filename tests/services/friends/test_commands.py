@@ -8,7 +8,7 @@ import pytest
 
 from garage_lite.services.friends import codes, recovery
 from tests.services.backup.machine import BUCKET, Machine, command
-from tests.services.friends.boxes import ENTROPY, listed
+from tests.services.friends.boxes import ENTROPY, wipe
 from tests.waiting import until
 
 MARKER = "marker-7f3a9c"
@@ -38,16 +38,6 @@ def with_passphrase(passphrase, *words, status=0):
     done = command(*words, env=os.environ | {"GARAGE_BACKUP_PASSPHRASE": passphrase})
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr
-
-
-async def wipe(code):
-    """Do what a thief can with the guest's credentials."""
-    async with recovery.connected(codes.decode_recovery(code), ENTROPY) as backend:
-        files = await listed(backend, "")
-        for name, _ in files:
-            await backend.write(name, [b"junk"])
-            await backend.remove(name)
-        assert len(files) > 3 and not await listed(backend, "")
 
 
 def test_a_wiped_backup_is_restored_from_the_recovery_code(machines, tmp_path):

@@ -23,7 +23,11 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.disk.fs.mounts import disk_holding, shares_disk
-from garage_lite.core.health.backups import INTERVAL_SECONDS_MAX, INTERVAL_SECONDS_MIN
+from garage_lite.core.health.backups import (
+    FRIEND_PREFIX,
+    INTERVAL_SECONDS_MAX,
+    INTERVAL_SECONDS_MIN,
+)
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume, attached_volume
 from garage_lite.web.admin import operations
@@ -173,9 +177,9 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
 
 
 def _server(ctx: RequestContext, fields: dict[str, Any]) -> dict[str, Any]:
-    """Return the parameters of SetBackupSchedule that describe an S3 server."""
+    """Return the parameters of SetBackupSchedule that describe an S3 server or a friend."""
     address = plain(unquote(str(fields["address"])))
-    if not re.match(r"(?i)https?://", address):
+    if not re.match(r"(?i)https?://|friend:", address):
         raise AdminError("InvalidRequest", ctx.t("restore.no_address"))
     names = ("accessKeyId", "secretAccessKey", "region")
     typed = {name: trim(str(fields.get(name, ""))) for name in names}
@@ -229,8 +233,11 @@ async def _destination(ctx: RequestContext) -> str:
 
 
 async def _sheet(ctx: RequestContext, address: str) -> dict[str, Any]:
-    admin = ctx.node.admin
+    admin, code = ctx.node.admin, {}
+    if address.startswith(FRIEND_PREFIX):
+        code = await operations.call(admin, "GetFriendRecoveryCode", {"name": address})
     return {
+        **code,
         "name": display_name(admin, admin.facts.node),
         "isCluster": len(admin.layout.history.current.roles) > 1,
         "passphrase": _backups(ctx).passphrase_of(address),

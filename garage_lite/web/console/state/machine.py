@@ -80,6 +80,8 @@ class FoundBackup:
     """Why the backup can't be restored, as a sentence."""
     is_locked: bool = False
     """Whether the folder belongs to another user id until its volume is attached."""
+    is_earlier: bool = False
+    """Whether a friend's box has kept it from before the backup was deleted or replaced."""
     is_encrypted: bool = False
     needs_passphrase: bool = False
     """Whether nothing is known of its contents, because the passphrase is missing or wrong."""
@@ -100,6 +102,8 @@ class BackupAccess:
     credentials: tuple[str, str] | None = None
     """The id and the secret of an S3 access key."""
     region: str | None = None
+    recovery_code: str | None = None
+    """What reaches a friend's box."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,6 +44,7 @@ DEFERRED_TEXTS: Final = (
     "domain.",
     "emptying.",
     "exposure.",
+    "friends.",
     "generations.",
     "job.",
     "key_import.",

@@ -1,4 +1,4 @@
-"""The first page of a restore: choose a backup on a disk, in a folder or on an S3 server."""
+"""The first page of a restore: choose a backup on a disk, in a folder, or off-site."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -31,7 +32,7 @@ from garage_lite.web.console.wizard.backup_opening import (
 from garage_lite.web.console.wizard.steps import step
 
 PATH: Final = CHOICE_PAGE
-OTHER, SERVER = "other", "server"
+OTHER, SERVER, FRIEND = "other", "server", "friend"
 
 
 @step("storage")
@@ -48,6 +49,9 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
                 return await _page(ctx, wrong, fields)
             access = BackupAccess(credentials=key, region=plain(fields.get("region", "")) or None)
             found = [FoundBackup(address)]
+        elif choice == FRIEND:
+            access = BackupAccess(recovery_code=fields.get("code", ""))
+            found = [FoundBackup(FRIEND_PREFIX)]
         elif choice == OTHER:
             if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
                 return await _page(ctx, ctx.t("storage.no_path"), fields)
@@ -90,6 +94,8 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     if backup is None or ctx.console.opened_backup is not None or not drafts.get("started"):
         return await _page(ctx)
     fields = {"backup": SERVER, "address": backup.path} if backup.is_offsite else {}
+    if backup.path.startswith(FRIEND_PREFIX):
+        fields = {"backup": FRIEND}
     return await _page(ctx, ctx.t("restore.interrupted"), fields, status=200)
 
 
@@ -111,6 +117,9 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
     return (
         option(OTHER, t("storage.elsewhere"), t("storage.elsewhere_hint"))
         + f'<div class="other">{text("folder", t("storage.folder"))}</div>'
+        + option(FRIEND, t("friends.source"), t("friends.source_hint"))
+        + '<div class="friend">'
+        + f"{text('code', t('friends.recovery_code'), t('friends.recovery_hint'))}</div>"
         + option(SERVER, t("destination.server"), t("restore.server_hint"))
         + '<div class="server stack">'
         + text("address", t("destination.address"), t("destination.address_hint"))
@@ -135,7 +144,7 @@ async def _page(
         found, wrong = [], wrong or disk_error_text(ctx, refused)
     usable = [_value(each) for each in found if not each.problem]
     chosen = fields.get("backup", "")
-    if chosen not in (*usable, OTHER, SERVER):
+    if chosen not in (*usable, OTHER, SERVER, FRIEND):
         chosen = usable[0] if usable else OTHER
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="backup" value="{escape(_value(each))}"'

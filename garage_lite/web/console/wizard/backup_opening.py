@@ -71,6 +71,8 @@ def summary(ctx: RequestContext, backup: FoundBackup) -> str:
             f"<span>{_contents(ctx, backup)}</span>",
             place,
         ]
+        if backup.is_earlier:
+            lines.append(f"<span>{escape(t('friends.earlier'))}</span>")
     return f'<span class="stack tight">{"".join(lines)}</span>'
 
 

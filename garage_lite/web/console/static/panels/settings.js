@@ -13,6 +13,7 @@ import { Backup } from "./settings/backup/card.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
 import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
+import { Friends } from "./settings/friends.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
 import { Addresses, Maintenance } from "./settings/maintenance.js";
@@ -24,7 +25,7 @@ const THEMES = ["", "light", "dark"];
 
 export const Panel = ({ parts }) => parts[0] === "domain" ? html`<${DomainScreen} />` : html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Friends} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

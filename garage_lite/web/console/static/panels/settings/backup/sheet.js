@@ -11,11 +11,12 @@ import { VERBATIM } from "../../transfer/server.js";
 const BLANK = "_".repeat(28);
 
 /** Return the sheet's texts. `sheet` is a response of /api/backup/sheet. */
-function contents({ destination, kind, accessKeyId }, title, { name, passphrase, isCluster, folderOnDisk }) {
+function contents({ destination, kind, accessKeyId }, title, { name, passphrase, isCluster, folderOnDisk, recoveryCode }) {
   const facts = [
     [t("sheet.of"), isCluster ? t("restore.whose_cluster", { name }) : name],
     [t("sheet.place"), title],
-    [t(kind === "folder" ? "storage.folder" : "sheet.address"), folderOnDisk ?? destination],
+    [t(kind === "folder" ? "storage.folder" : "sheet.address"), !recoveryCode && (folderOnDisk ?? destination)],
+    [t("friends.recovery_code"), recoveryCode],
     [t("key.id"), accessKeyId],
     [t("key.secret"), accessKeyId && BLANK],
     [t("sheet.passphrase"), passphrase],
@@ -58,7 +59,7 @@ export function RecoverySheet({ entry, title, dialog, close, reload }) {
   const texts = contents(entry, title, sheet);
   return html`<${Dialog} key="sheet" title=${texts.heading} close=${close} wide><div class="sheet stack">
     ${texts.notes.map((note, index) => html`<p key=${note} ...${index === 0 && { tabindex: -1, autofocus: true }}>${note}</p>`)}
-    <dl class="facts">${texts.facts.map(([label, value]) => html`<dt>${label}</dt><dd class=${value === sheet.passphrase ? "passphrase" : ""}>${value}</dd>`)}</dl>
+    <dl class="facts">${texts.facts.map(([label, value]) => html`<dt>${label}</dt><dd class=${value === sheet.passphrase ? "passphrase" : value === sheet.recoveryCode ? "mono" : ""}>${value}</dd>`)}</dl>
     <h3>${t("sheet.steps")}</h3><ol>${texts.steps.map((step) => html`<li key=${step}>${step}</li>`)}</ol>
     <div class="actions"><button class="button" onClick=${() => print()}>${t("sheet.print")}</button>
       <button class="button" onClick=${() => saveFile("garage-lite-recovery-sheet.txt", asText(texts))}>${t("sheet.save")}</button>

@@ -1,0 +1,124 @@
+// The friends: boxes that hold this one's backup, or keep theirs here.
+import { change, read, request } from "../../api.js";
+import { Copyable } from "../../parts/copy.js";
+import { Dialog, Field, FormDialog, Password } from "../../parts/dialog.js";
+import { fromGigabytes } from "../../parts/gigabytes.js";
+import { useJobs } from "../../parts/job.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { bytes, dateTime, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+import { Check, VERBATIM } from "../transfer/server.js";
+import { IntervalField } from "./backup/add.js";
+import { RecoverySheet } from "./backup/sheet.js";
+import { fetchStatus, titleOf } from "./backup/summary.js";
+
+const DAY = 86400;
+const KINDS = { online: "good", offline: "warn", expired: "warn" };
+const addressOf = (name) => `friend:${name}`;
+
+async function fetchFriends() {
+  const friends = await read("ListFriends");
+  const destinations = friends.length ? (await fetchStatus()).destinations : [];
+  return friends.map((each) => ({ ...each, isScheduled: destinations.some(({ destination }) => destination === addressOf(each.name)) }));
+}
+
+export function Friends() {
+  const result = useJobs(fetchFriends);
+  const [dialog, setDialog] = useState(null);
+  // A form closes itself after it has opened the dialog that follows it.
+  const close = () => setDialog((now) => (now === dialog ? null : now));
+  const next = async (following) => {
+    await result.reload();
+    setDialog(following);
+  };
+  return html`<section class="card stack"><div><h2>${t("friends.title")}</h2>
+    <p class="hint">${t("friends.hint")} <a href="/manual/friend" target="_blank">${t("friends.guide")}</a></p></div>
+    <${QueryResult} result=${result}>${(friends) => friends.map((each) => html`
+      <${Friend} key=${each.name} ...${each} open=${(view) => setDialog({ view, friend: each })} />`)}<//>
+    <div class="row"><button class="button" onClick=${() => setDialog({ view: InviteDialog })}>${t("friends.invite")}</button>
+      <button class="button" onClick=${() => setDialog({ view: AddDialog })}>${t("friends.add")}</button></div>
+    ${dialog && html`<${dialog.view} ...${dialog} close=${close} next=${next} />`}</section>`;
+}
+
+function usage(where, { used, space, lastRunAt }) {
+  const amount = used === null ? t("friends.unknown") : space === null ? bytes(used) : t("friends.used", { used: bytes(used), space: bytes(space) });
+  return html`<dt>${t(where)}</dt><dd>${amount}${lastRunAt && ` · ${t("friends.last_run", { when: dateTime(lastRunAt) })}`}</dd>`;
+}
+
+const Friend = ({ name, state, expiresAt, here, there, isScheduled, open }) => html`<article class="stack transfer" aria-label=${name}>
+  <div class="spread"><h3>${name}</h3><${Tag} kind=${KINDS[state]}>${t(`friends.state_${state}`)}<//></div>
+  ${state === "invited" && html`<p class="soft small-text">${t("friends.until", { when: dateTime(expiresAt) })}</p>`}
+  <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
+  <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
+    <button class="button small" onClick=${() => open(RemoveDialog)}>${t("friends.remove")}</button></div></article>`;
+
+const NameField = (attributes) => html`<${Field} label=${t("friends.name")} name="name" required maxlength="40" ...${attributes} />`;
+
+function InviteDialog({ close, next }) {
+  const submit = async ({ name, space, password }) =>
+    next({ view: CodeDialog, invitation: await change("InviteFriend", { name, space: fromGigabytes(space) }, undefined, password) });
+  return html`<${FormDialog} title=${t("friends.invite")} action=${t("friends.make_code")} close=${close} submit=${submit}>
+    <${NameField} autofocus />
+    <${Field} label=${t("friends.space")} hint=${t("friends.space_hint")} name="space" type="number" min="0" step="any" required />
+    <${Password} autofocus=${false} /><//>`;
+}
+
+const CodeDialog = ({ invitation: { name, code, addresses, isLocalOnly, expiresAt }, close }) => html`
+  <${Dialog} title=${t("friends.code_for", { name })} close=${close}>
+    ${isLocalOnly && html`<${Notice} kind="warn">${t("friends.local_only", { addresses: addresses.join(", ") })}<//>`}
+    <p>${t("friends.send", { when: dateTime(expiresAt) })}</p><${Copyable} text=${code} label=${t("friends.code")} />
+    <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div><//>`;
+
+/** Schedule a backup to a friend, and return the dialog with its recovery sheet if it is new. */
+async function schedule(friend, fields) {
+  const { sheet } = await request("/api/backup/schedule", { body: { ...fields, address: addressOf(friend.name) } });
+  return sheet ? { view: SheetDialog, friend, sheet } : null;
+}
+
+function AddDialog({ close, next }) {
+  const submit = async ({ code, name, space, password }) => {
+    const friend = await change("AddFriend", { code, name, space: fromGigabytes(space) }, undefined, password);
+    if (!friend.there) return next(null);
+    return next(await schedule(friend, { password, intervalSeconds: DAY }).catch((failure) => ({ view: ScheduleDialog, friend, failure })));
+  };
+  return html`<${FormDialog} title=${t("friends.add")} action=${t("friends.accept")} close=${close} submit=${submit}>
+    <${Field} label=${t("friends.code")} hint=${t("friends.code_hint")} name="code">${(attributes) => html`<textarea ...${attributes} ...${VERBATIM} rows="4" required autofocus />`}<//>
+    <${NameField} />
+    <${Field} label=${t("friends.return")} hint=${t("friends.return_hint")} name="space" type="number" min="0" step="any" />
+    <${Password} autofocus=${false} /><//>`;
+}
+
+/** `failure` is why the backup could not be scheduled when the friend was added. */
+function ScheduleDialog({ friend, failure, close, next }) {
+  const [isLocked, setLocked] = useState(failure?.code === "PassphraseRequired");
+  const submit = async ({ interval, ...fields }) => {
+    try {
+      await next(await schedule(friend, { ...fields, intervalSeconds: Number(interval) }));
+    } catch (error) {
+      if (error.code !== "PassphraseRequired") throw error;
+      setLocked(true);
+      throw new Error(t(fields.passphrase ? "restore.wrong_passphrase" : "friends.has_backup"));
+    }
+  };
+  return html`<${FormDialog} title=${t("backup.at_friend", friend)} action=${t("save")} close=${close} submit=${submit}>
+    ${failure && html`<${Notice} kind="warn">${isLocked ? t("friends.has_backup") : t("friends.not_scheduled", { why: failure.message })}<//>`}
+    <p class="hint">${t("friends.encrypted")}</p>
+    ${isLocked && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}
+    <${IntervalField} /><${Password} /><//>`;
+}
+
+function SheetDialog({ friend, sheet, close }) {
+  const entry = { destination: addressOf(friend.name), kind: "friend", isPassphraseConfirmed: false };
+  return html`<${RecoverySheet} entry=${entry} title=${titleOf(entry)} dialog=${{ sheet }} close=${close} reload=${() => null} />`;
+}
+
+function RemoveDialog({ friend: { name, here, there }, close, next }) {
+  const submit = async ({ deleteBackup, password }) => {
+    await change("RemoveFriend", { name, deleteBackup: Boolean(deleteBackup) }, undefined, password);
+    await next(null);
+  };
+  return html`<${FormDialog} title=${t("friends.remove_title", { name })} action=${t("friends.remove")} danger close=${close} submit=${submit}>
+    <p>${t("friends.remove_hint")}</p>${there && html`<${Notice} kind="warn">${t("friends.remove_there")}<//>`}
+    ${here && here.used !== 0 && html`<${Check} label=${t("friends.delete")} hint=${t("friends.delete_hint", here)} name="deleteBackup" />`}
+    <${Password} /><//>`;
+}
