@@ -22,6 +22,7 @@ from garage_lite.services.backup.location import Location, is_remote, normal_add
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.friends.codes import RecoveryCode, decode_recovery, looks_like_code
+from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
 
@@ -54,7 +55,8 @@ def time_ms(text: str | None) -> int | None:
     """Parse the value of --to."""
     if text is None:
         return None
-    moment = parsed(lambda each: parse_time(each, datetime.now(UTC)), text, "--to: ")
+    now = datetime.fromtimestamp(SystemClock().now_ms() / 1000, UTC)
+    moment = parsed(lambda each: parse_time(each, now), text, "--to: ")
     return (moment - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)
 
 
