@@ -273,8 +273,11 @@ class Copy:
         if staging.malformed_rows:
             problems.append(f"Metadata rows that can't be decoded: {staging.malformed_rows}")
         if lost := blocks - stored:
-            who = "no reachable node has" if self._is_cluster else "the node has lost"
-            problems.append(f"Blocks that {who}: {lost}")
+            problems.append(
+                f"Blocks that no reachable node has: {lost}"
+                if self._is_cluster
+                else f"Blocks that the node has lost: {lost}"
+            )
         broken = await query(
             "SELECT name, problem, name IN unchanged FROM broken ORDER BY name LIMIT ?",
             PROBLEMS_MAX,

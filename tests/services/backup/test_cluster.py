@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import hashlib
+from dataclasses import replace
 
 import pytest
 
@@ -227,6 +228,34 @@ async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(mo
         sum(map(len, expected.values())),
     )
     assert summary.blocks == (4 if moment == "blocks" else 6)
+
+
+@long_tier
+@pytest.mark.parametrize("moment", [Table.PART_LIST, "blocks"])
+@simulated
+async def test_versions_uploads_and_multipart_objects_are_read_again(moment):
+    cluster = await started()
+    writer = cluster.nodes[1]
+    completion = await writer.run(fill)
+    await put(writer, "old", often=content(11))
+    await put(writer, "old", often=content(12))
+
+    async def change(node):
+        old = await node.catalog.find("old")
+        entries = (await node.listing.versions(old.id, prefix=b"often")).entries
+        await node.objects.delete(old, b"often", entries[1].version_id)
+        await node.uploads.complete(await upload(node, b"parts", [content(13)]))
+        part = PartRequest(completion.bucket, b"open", completion.upload_id, 1, Bytes(content(14)))
+        replaced = await node.uploads.put_part(part)
+        await node.uploads.complete(
+            replace(completion, parts=[CompletedPart(1, replaced.etag_text)])
+        )
+        await fast_forward(PAST_DELETION)
+
+    created = await back_up(cluster.nodes[0], {moment: lambda: writer.run(change)})
+    assert created.generation.problems == []
+    async with (await new_node(cluster.nodes[0])).running() as running:
+        assert await everything(running.node) == await writer.run(everything)
 
 
 @simulated
