@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import InvalidTag
+from garage_lite.core.model.guests import GUEST_TAG
 
 OBJECT_TAGS_MAX: Final = 10
 BUCKET_TAGS_MAX: Final = 50
@@ -41,6 +42,9 @@ def checked(tags: Sequence[Tag], limit: int) -> Tags:
         raise InvalidTag(f"{whose} tags cannot be greater than {limit}")
     for tag in tags:
         check(tag)
+        # Otherwise a client could take its bucket out of all backups.
+        if tag.key == GUEST_TAG and limit != OBJECT_TAGS_MAX:
+            raise InvalidTag(f"The TagKey {GUEST_TAG} is reserved")
     if len({tag.key for tag in tags}) < len(tags):
         raise InvalidTag("Cannot provide multiple Tags with the same key")
     return tuple(sorted(tags))

@@ -3,6 +3,8 @@
 import asyncio
 import os
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -111,3 +113,12 @@ def test_the_first_copy_is_carried_over_and_an_earlier_state_is_chosen(machines)
 
     assert "stays in the bucket friend-anna" in host.cli("friend", "remove", "anna", "--yes")
     assert "no friends" in host.cli("friend", "list")
+
+
+def test_a_node_without_friends_loads_only_their_operations():
+    script = (
+        "import sys, garage_lite.server.main;"
+        "print(*(name for name in sys.modules if name.startswith('garage_lite.services.friends.')))"
+    )
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+    assert done.stdout.split() == ["garage_lite.services.friends.operations"], done.stderr

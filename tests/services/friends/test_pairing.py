@@ -4,9 +4,12 @@ import os
 
 import pytest
 
-from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.errors import InvalidArgument, InvalidTag
+from garage_lite.core.model.guests import GUEST_TAG
 from garage_lite.core.net.rpc.session import JSON_API, LinkLost, RpcClient
 from garage_lite.core.net.rpc.transport import HandshakeRefused
+from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.store.bucket_settings import TAGS
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -87,6 +90,13 @@ async def test_an_invitation_takes_no_other_bucket_and_needs_a_real_size(new_box
     with pytest.raises(InvalidArgument, match="with a unit"):
         await host.invite("anna", 200)
     assert not host.friends.by_name and bucket_names(host) == ["friend-guest"]
+
+
+async def test_no_client_can_mark_its_bucket_as_a_guests(new_box):
+    node = (await new_box()).node
+    bucket = node.catalog.bucket_by_id(await node.buckets.create(global_alias="photos"))
+    with pytest.raises(InvalidTag, match="reserved"):
+        await BucketConfig(node.buckets, node.catalog).set(bucket, TAGS, [[GUEST_TAG, "x"]])
 
 
 async def test_a_friend_reaches_nothing_but_its_backup(pair):
