@@ -147,6 +147,18 @@ def damage_and_unplug(page, box, machine):
     expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
 
 
+def restore_the_deleted_file(page):
+    page.get_by_role("link", name="Restore files").click()
+    page.get_by_role("link", name="photos").click()
+    expect(page.get_by_text("This backup has nothing here.")).to_be_visible()
+    page.get_by_label("Backup", exact=True).select_option(index=1)
+    press(page, "Restore cat")
+    schedule(page)
+    expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
+    look(page, "backup-browser")
+    page.get_by_role("main").get_by_role("link", name="Settings").click()
+
+
 def back_up_to_a_folder(page, folder):
     press(page, "Add a destination")
     expect(page.get_by_role("radio", name="WD Elements")).to_be_disabled()
@@ -216,6 +228,8 @@ def old(browser, tmp_path_factory):
         page.get_by_text("History: 3 backups").click(**SLOW)
         expect(page.locator("article li").first).to_contain_text("0 files")
         look(page, "backup-card")
+        restore_the_deleted_file(page)
+        assert download(box, key) == CONTENT
         turn_off(page, page.get_by_role("article"))
         expect(page.get_by_text("Scheduled backups are off.")).to_be_visible()
         assert machine.disks["sdb"].mounted is None and (contents / "Holidays").exists()
@@ -267,6 +281,14 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         press(page, "Restore")
         expect(page.get_by_role("alert")).to_contain_text("disk is not connected", **SLOW)
         machine.plug(disk)
+        box.restart()  # The wizard forgets the passphrase.
+        log_in(page, box, NEW_PASSWORD)
+        expect(page.get_by_role("alert")).to_contain_text("was interrupted")
+        press(page, "Next")
+        enter_passphrase(page, old.passphrase)
+        page.get_by_text("2 older backups").click()
+        page.get_by_role("radio", name="1 file").first.check()
+        press(page, "Next")
         press(page, "Restore")
         expect_restored(page)
         assert "/backup-" in disk.mounted
@@ -385,3 +407,4 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             expect_restored(page)
             assert download(box, app_key) == CONTENT
             assert len(json.loads(box.cli("json-api", "GetClusterLayout"))["roles"]) == 1
+            box.cli("backup", "run")  # The new node continues the cluster's backup.

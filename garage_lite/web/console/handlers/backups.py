@@ -122,7 +122,9 @@ async def list_disks(ctx: RequestContext) -> web.StreamResponse:
                     "fileSystem": volume.file_system,
                     "label": volume.label,
                     "holdsData": await _holds_data(ctx, volume),
-                    "isCurrent": volume.id in _attached(ctx),
+                    # A restored node has destinations whose disks this machine has yet to attach.
+                    "isCurrent": volume.id in _attached(ctx)
+                    and any(map(attached_volume, volume.mounted_at)),
                 }
                 for volume in volumes
             ],

@@ -57,6 +57,7 @@ DEFERRED_TEXTS: Final = (
     "presets.",
     "purge.",
     "rescue.",
+    "retrieve.",
     "rewind.",
     "rules.",
     "sheet.",

@@ -9,6 +9,7 @@ import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../text
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
+import { BackupBrowser } from "./settings/backup/browse.js";
 import { Backup } from "./settings/backup/card.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
@@ -23,7 +24,8 @@ import { Update } from "./settings/update.js";
 
 const THEMES = ["", "light", "dark"];
 
-export const Panel = ({ parts }) => parts[0] === "domain" ? html`<${DomainScreen} />` : html`
+export const Panel = ({ parts, query }) => parts[0] === "domain" ? html`<${DomainScreen} />`
+  : parts[0] === "backup" ? html`<${BackupBrowser} query=${query} />` : html`
   <${Title}>${t("shell.settings")}<//>
   <div class="stack narrow"><${Backup} /><${Friends} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${Host} /><${Appearance} /><${About} /></div>`;
 

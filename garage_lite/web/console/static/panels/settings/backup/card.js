@@ -5,6 +5,7 @@ import { FormDialog, Password } from "../../../parts/dialog.js";
 import { Job, useJobs } from "../../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { reloadAfter } from "../../../parts/toasts.js";
+import { to } from "../../../router.js";
 import { dateTime, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { AddDialog } from "./add.js";
@@ -45,6 +46,7 @@ function Destination({ entry, place, open, reload }) {
   const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
   const isIdle = entry.state === "idle";
+  const hasBackup = Boolean(lastGood) || entry.generations > 0;
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
   return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
     <div><div class="spread"><h3>${titleOf(entry, place)}</h3>
@@ -62,7 +64,8 @@ function Destination({ entry, place, open, reload }) {
     <${History} entry=${entry} />
     <div class="row">
       ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
-      ${isIdle && (lastGood || entry.generations > 0) && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
+      ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
+      ${isIdle && hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
       ${opener("sheet", t("sheet.title"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
 }
 

@@ -1,0 +1,125 @@
+// Browses one generation of a backup, and restores a file, a folder or a bucket into this node.
+//
+// The route's query holds the destination, the generation's time (`at`), the bucket and the folder.
+import { change, read, useQuery } from "../../../api.js";
+import { AsyncButton } from "../../../parts/async-button.js";
+import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Icon } from "../../../parts/icon.js";
+import { QueryResult } from "../../../parts/status.js";
+import { Title } from "../../../parts/title.js";
+import { withToast } from "../../../parts/toasts.js";
+import { go, to } from "../../../router.js";
+import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
+import { bucketName } from "../../../typed.js";
+import { html, useEffect, useRef, useState } from "../../../view.js";
+import { Report, Tally, useBucketJob } from "../../bucket/bucket-job.js";
+import { nameOf } from "../../bucket/name.js";
+import { Check, VERBATIM } from "../../transfer/server.js";
+import { contentsOf } from "./summary.js";
+
+const NEW = "new";
+
+const labelOf = ({ id, names }) => sanitizeName(names[0] ?? id.slice(0, 16));
+
+export function BackupBrowser({ query }) {
+  const place = Object.fromEntries(query);
+  const { destination } = place;
+  const result = useQuery(() => read("ListBackupGenerations", { destination }), [destination]);
+  const [job, setJob] = useState(null);
+  return html`<header class="stack tight"><a class="back row" href=${to("settings")}><${Icon} name="back" />${t("shell.settings")}</a>
+    <${Title}>${t("retrieve.title")}<//><p class="soft small-text mono">${sanitizeName(destination ?? "")}</p></header>
+    ${job && html`<${RestoreJob} key=${job.id} started=${job} />`}
+    <${QueryResult} result=${result}>${({ generations }) => {
+      if (!generations.length) return html`<p>${t("backup.never")}</p>`;
+      const at = place.at ?? generations[0].madeAt;
+      return html`<div class="narrow"><${Field} label=${t("retrieve.generation")} name="generation">${(attributes) => html`
+        <select ...${attributes} onChange=${(event) => go("settings", "backup", { ...place, at: event.target.value })}>${generations.map((each) => html`
+          <option key=${each.madeAt} value=${each.madeAt} selected=${each.madeAt === at}>
+            ${[dateTime(each.madeAt), contentsOf(each), !each.isComplete && t("generations.incomplete")].filter(Boolean).join(" · ")}</option>`)}</select>`}<//></div>
+        <${Generation} key=${at} place=${{ ...place, at }} started=${setJob} />`;
+    }}<//>`;
+}
+
+function Generation({ place, started }) {
+  const { destination, at, prefix = "" } = place;
+  const result = useQuery(() => change("BrowseBackup", { destination, to: at }), [destination, at]);
+  const [chosen, choose] = useState(null);
+  const link = (bucket, folder) => to("settings", "backup", { destination, at, bucket: bucket?.id, prefix: folder });
+  return html`<${QueryResult} result=${result}>${({ buckets }) => {
+    const bucket = buckets.find(({ id }) => id === place.bucket);
+    const folders = prefix.split("/").slice(0, -1);
+    return html`<section class="card stack">
+      <nav class="path" aria-label=${t("retrieve.path")}><a href=${link()}>${t("shell.buckets")}</a>
+        ${bucket && html` / <a href=${link(bucket)}>${labelOf(bucket)}</a>${folders.map((name, index) => html`
+          ${" / "}<a href=${link(bucket, `${folders.slice(0, index + 1).join("/")}/`)}>${sanitizeName(name) || "/"}</a>`)}`}</nav>
+      ${bucket ? html`<${Folder} key=${bucket.id + prefix} request=${{ destination, to: at, bucket: bucket.id, prefix }} link=${(folder) => link(bucket, folder)}
+        choose=${(scope) => choose({ bucket, scope })} />`
+        : html`<${Entries}>${buckets.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)} href=${link(each)}
+          restore=${() => choose({ bucket: each, scope: {} })} />`)}<//>`}
+      ${chosen && html`<${RestoreDialog} ...${chosen} destination=${destination} at=${at} close=${() => choose(null)} started=${started} />`}</section>`;
+  }}<//>`;
+}
+
+function Folder({ request, link, choose }) {
+  const result = useQuery(() => change("BrowseBackup", request), []);
+  const [later, setLater] = useState([]);
+  const short = (name) => sanitizeName(name.slice(request.prefix.length) || name);
+  return html`<${QueryResult} result=${result}>${(first) => {
+    const pages = [first, ...later];
+    const { continuationToken } = pages.at(-1);
+    const more = () => withToast(async () => setLater([...later, await change("BrowseBackup", { ...request, continuationToken })]));
+    return html`<${Entries}>${pages.flatMap(({ folders, objects }) => [
+      ...folders.map((prefix) => html`<${Entry} key=${`folder ${prefix}`} icon="folder" name=${short(prefix)} href=${link(prefix)} restore=${() => choose({ prefix })} />`),
+      ...objects.map(({ key, size, lastModified }) => html`<${Entry} key=${`file ${key}`} icon="file" name=${short(key)}
+        facts=${`${bytes(size)} · ${dateTime(lastModified)}`} restore=${() => choose({ key })} />`),
+    ])}<//>${continuationToken && html`<div><${AsyncButton} class="button" run=${more}>${t("logged.show_more")}<//></div>`}`;
+  }}<//>`;
+}
+
+const Entries = ({ children }) => (children?.length ? html`<ul class="names backup-entries">${children}</ul>` : html`<p class="soft">${t("retrieve.empty")}</p>`);
+
+const Entry = ({ icon, name, href, facts, restore }) => html`<li><${Icon} name=${icon} />
+  <div>${href ? html`<a class="row-link" href=${href}>${name}</a>` : name}${facts && html`<p class="soft small-text">${facts}</p>`}</div>
+  <button class="button small" aria-label=${t("retrieve.restore", { name })} onClick=${restore}>${t("restore.start")}</button></li>`;
+
+/** `scope` is {key}, {prefix}, or {} for the whole bucket. */
+function RestoreDialog({ destination, at, bucket, scope, close, started }) {
+  const result = useQuery(() => read("ListBucketsInfo"), []);
+  const [picked, setPicked] = useState(null);
+  const buckets = result.data ?? [];
+  const target = picked ?? buckets.find(({ id }) => id === bucket.id)?.id ?? NEW;
+  const submit = async ({ name, overwrite, password }) => {
+    let bucketId = target;
+    if (target === NEW) {
+      bucketId = (await change("CreateBucket", { globalAlias: bucketName(name) })).id;
+      await result.reload();
+      setPicked(bucketId); // If the restore is refused, the next attempt uses this bucket.
+    }
+    const body = { destination, to: at, bucket: bucket.id, bucketId, ...scope, overwrite: Boolean(overwrite) };
+    started({ ...(await change("RestoreFromBackup", body, undefined, password)), title });
+  };
+  const title = t("retrieve.scope", { name: sanitizeName(scope.key ?? scope.prefix ?? labelOf(bucket)), when: dateTime(at) });
+  return html`<${FormDialog} title=${title} action=${t("restore.start")} close=${close} submit=${submit}>
+    <${QueryResult} result=${result}>${() => html`<div class="stack">
+      <${Field} label=${t("retrieve.into")} name="target">${(attributes) => html`<select ...${attributes} value=${target} onChange=${(event) => setPicked(event.target.value)}>
+        ${buckets.map((each) => html`<option key=${each.id} value=${each.id}>${sanitizeName(nameOf(each))}</option>`)}
+        <option value=${NEW}>${t("retrieve.new_bucket")}</option></select>`}<//>
+      ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
+        : html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" />`}
+      <${Password} /></div>`}<//><//>`;
+}
+
+function RestoreJob({ started }) {
+  const { job, problems, cancel, setStarted } = useBucketJob("ListBackupRestores", "CancelBackupRestore", started.bucketId, () => {});
+  const element = useRef(null);
+  useEffect(() => {
+    setStarted(started);
+    element.current.scrollIntoView();
+  }, []);
+  return html`<section class="card stack" ref=${element}><h2>${t("retrieve.job")}</h2>${problems}
+    ${job && html`<${Report} job=${{ warnings: [], ...job }} title=${started.title} texts="rewind" cancel=${cancel}>
+      <${Tally} text="rewind.restored" tally=${job.restored} />
+      ${job.kept.objects > 0 && html`<${Tally} text="retrieve.kept" tally=${job.kept} />`}
+      <p>${t("rewind.unchanged", { n: job.unchanged })}</p><//>`}
+    <p><a href=${to("buckets", started.bucketId)}>${t("retrieve.open")}</a></p></section>`;
+}
