@@ -407,4 +407,3 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             expect_restored(page)
             assert download(box, app_key) == CONTENT
             assert len(json.loads(box.cli("json-api", "GetClusterLayout"))["roles"]) == 1
-            box.cli("backup", "run")  # The new node continues the cluster's backup.

@@ -74,6 +74,7 @@ export function AddDialog({ close, added }) {
         html`<${Tag} kind=${each.state === "full" ? "bad" : "warn"}>${t(each.state === "full" ? "disk.erases" : "backup.empty")}<//>`))}
       ${choice(FOLDER, t("storage.folder"), t("storage.elsewhere_hint"))}
       ${choice(SERVER, t("destination.server"), t("destination.server_hint"))}
+      <p class="hint">${t("destination.friend_hint")}</p>
       <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>
       ${chosen === FOLDER && html`<${FolderFields} />`}${chosen === SERVER && html`<${ServerFields} />`}
       ${disk?.state === "full" && html`<${Field} label=${t("disk.erase", { disk: disk.name })} hint=${t("disk.erase_hint")} name="confirmation" required ...${VERBATIM} />`}
