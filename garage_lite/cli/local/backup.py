@@ -176,7 +176,8 @@ def _is_at_friend(context: Context) -> bool:
 
 def list_generations(context: Context) -> None:
     if _is_at_friend(context):
-        return asyncio.run(with_node(list_on_node, context))
+        asyncio.run(with_node(list_on_node, context))
+        return
     host = Host()
     location = asyncio.run(location_of(context, host, context.values["dest"]))
     print_generations(generations_json(asyncio.run(describe(host, location))))
@@ -184,7 +185,8 @@ def list_generations(context: Context) -> None:
 
 def verify_backup(context: Context) -> None:
     if _is_at_friend(context):
-        return asyncio.run(with_node(verify_on_node, context))
+        asyncio.run(with_node(verify_on_node, context))
+        return
     host = Host()
     location = asyncio.run(location_of(context, host, context.values["dest"]))
     with showing_progress(host) as report:
