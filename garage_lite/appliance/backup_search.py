@@ -61,7 +61,7 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
             members=len(each.members),
         )
         for each in found.root.generations
-    ] or [replace(place, problem=f"The first backup in {place.path} has not finished.")]
+    ] or [replace(place, problem=f"The first backup into {place.path} has not finished.")]
 
 
 async def _at_friend(text: str, typed: str | None) -> tuple[Location, bool]:
