@@ -2,6 +2,8 @@
 
 import asyncio
 import base64
+import re
+import shutil
 import tomllib
 
 import pytest
@@ -17,6 +19,8 @@ from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination, for_new_cluster, plan_restore
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.running import node_source
+from tests.cluster.processes import process_cluster
+from tests.services.backup.machine import SECONDS_MAX, command
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import (
     check_varied,
@@ -244,3 +248,31 @@ def test_a_configuration_that_leads_to_a_cluster_is_refused(line, found):
         plan_restore(host, settings, Destination(CONFIG_FILE))
     beside = plan_restore(host, settings, Destination(CONFIG_FILE, "/srv/x", may_leave_config=True))
     assert beside.config_file == "/srv/x/garage.toml"
+
+
+@pytest.mark.tier("slow")
+def test_a_real_restored_node_invites_a_second_one(tmp_path):
+    folder, home = tmp_path / "backup", tmp_path / "new"
+    with process_cluster(tmp_path, count=2, copies=2) as cluster:
+        cluster.start()
+        first, second = cluster.nodes
+        first.asked("CreateBucket", {"globalAlias": "photos"})
+        first.cli("backup", "create", str(folder), timeout=SECONDS_MAX)
+        cluster.stop()
+        command("backup", "restore", folder, "--into", home, check=True)
+        first.config = home / "garage.toml"
+        first.start()
+        assert len(first.asked("GetClusterStatus")["nodes"]) == 1
+        for name in ("meta", "data"):
+            shutil.rmtree(second.directory / name)
+        second.config.write_text(re.sub(r"(?m)^rpc_secret.*\n", "", second.config.read_text()))
+        second.cli("node", "join", first.cli("node", "invite", "--quiet").strip())
+        second.start()
+        cluster.until(first.connections)
+        added = {
+            each["id"] for each in second.asked("GetClusterStatus")["nodes"] if not each["role"]
+        }
+        first.cli("layout", "assign", added.pop(), "--zone", "far", "--capacity", "1G")
+        assert "replicated 2 times" in first.cli("layout", "apply", "--version", "2")
+        cluster.until(lambda: second.asked("GetClusterLayout")["version"] == 2)
+        assert cluster.until(lambda: second.asked("ListBuckets"))[0]["globalAliases"] == ["photos"]
