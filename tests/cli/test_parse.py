@@ -34,7 +34,7 @@ meta snapshot/compact
 notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status
 mirror add/set/run/status/remove
 domain status/set/renew/remove/providers
-backup create/list/verify/restore/schedule/confirm/run/status
+backup create/list/verify/restore/browse/restore-files/schedule/confirm/run/status
 """
 
 GARAGE_OPTIONS = """

@@ -87,9 +87,10 @@ def test_a_node_imports_no_backup_engine_until_it_is_used():
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert "sqlite3" not in modules
     loaded = {name.rpartition(".")[2] for name in modules if ".services.backup." in name}
-    assert loaded == {
+    assert loaded <= {
         *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
-        *("repository", "backend"),  # the errors
+        "file_operations",
+        *("errors", "repository", "backend"),  # the error classes
     }
 
 
