@@ -24,7 +24,7 @@ from typing import Final
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
@@ -222,7 +222,7 @@ async def serving(
     settings, registries = mesh_settings(config), configured_registries(config)
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
     endpoints = Endpoints()
-    mesh = Mesh(settings, key, endpoints, clock, entropy, partial(machine_hosts, files))
+    mesh = Mesh(settings, key, endpoints, clock, entropy, partial(stable_hosts, files))
     clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
     cluster = _checked_cluster(mesh, endpoints, clocks)
     platform = Platform(files, clock, entropy, pause, cluster, clocks.shared_us)

@@ -48,6 +48,10 @@ def test_node_invite(node: FakeNode, cli: Cli) -> None:
     assert "node revoke 7e57" in out
     assert node.last("InviteClusterNode") == {"expiresInSecs": 7200}
     assert "--expires-in" in cli("node", "invite", "--expires-in", "soon")[2]
+    assert "can read, change and delete all files" in out and "all access keys" in out
+    node.answers["InviteClusterNode"]["addressScope"] = "local"
+    code, out, warning = cli("node", "invite", "-q")
+    assert (code, out) == (0, "GL1ABC\n") and "only local addresses (192.0.2.7:3901)" in warning
 
 
 def test_node_invitations_and_revoke(node: FakeNode, cli: Cli) -> None:
@@ -101,7 +105,8 @@ def test_join_says_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixture[s
         ("GL1", "", "has a typo"),
         ("hello", "", "not a join string"),
         (encode(nowhere), f'rpc_secret = "{"5e" * 32}"', "already belongs to a cluster"),
-        (encode(nowhere), "", "can't be reached: can't reach the node at 127.0.0.1:1"),
+        (encode(nowhere), "", "can't reach the node at 127.0.0.1:1"),
+        (encode(nowhere), "", "the invitation has only local addresses"),
     ):
         assert main(["-c", config(tmp_path, secret), "node", "join", text]) == 1
         assert message in capsys.readouterr().err

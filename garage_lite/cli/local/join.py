@@ -27,3 +27,4 @@ def join(context: Context) -> None:
         asyncio.run(join_cluster(context.config, invitation, LocalFiles(), SystemEntropy()))
     name = invitation.cluster or f"of node {invitation.inviter.hex()[:16]}"
     print(f"Joined the cluster {name}. Start the node now.")
+    print("Every member of the cluster can read all files and access keys, including yours.")

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import Any, Final
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -14,6 +14,9 @@ from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.web.i18n import translate
+
+_SCOPE_WARNINGS: Final = {"local": "network.local_only", "ipv6": "network.ipv6_only"}
 
 
 async def connect(context: Context, api: Api) -> None:
@@ -31,9 +34,13 @@ async def invite(context: Context, api: Api) -> None:
     if duration is not None:
         body["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
     invitation = await api.call("InviteClusterNode", body)
+    if warning := _SCOPE_WARNINGS.get(invitation.get("addressScope")):
+        text = translate("en", warning, addresses=", ".join(invitation["addresses"]))
+        print(f"Warning: {text} {translate('en', 'network.open_first')}", file=sys.stderr)
     if context.values["quiet"]:
         print(invitation["joinString"])
         return
+    print(f"{translate('en', 'network.members_see')}\n")
     print("On the new node, before it is started for the first time, run:")
     print(f"\n    garage-lite node join {invitation['joinString']}\n")
     print(f"It will look for this node at {', '.join(invitation['addresses'])}.")

@@ -7,6 +7,7 @@ followed by interface, prefix length, scope and flags.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -16,6 +17,8 @@ from garage_lite.core.wire.peer_book import ADDRESSES_MAX
 
 WILDCARDS: Final = ("::", "0.0.0.0")
 _GLOBAL_SCOPE: Final = "00"
+_UNSTABLE_FLAGS: Final = 0x01 | 0x08 | 0x20 | 0x40
+"""The kernel's flags of a temporary, duplicate, deprecated and tentative IPv6 address."""
 
 
 def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
@@ -34,6 +37,17 @@ def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
         if len(fields) >= 6 and fields[3] == _GLOBAL_SCOPE and len(fields[0]) == 32:
             hosts.append(str(ipaddress.IPv6Address(bytes.fromhex(fields[0]))))
     return [host for host in hosts if not ipaddress.ip_address(host).is_loopback]
+
+
+def stable_hosts(fib_trie: str, if_inet6: str) -> list[str]:
+    """Like `machine_hosts`, but without the IPv6 addresses that will soon be gone, and with the
+    others in an order that does not depend on when they were assigned."""
+    lines = []
+    for line in sorted(if_inet6.splitlines()):
+        with contextlib.suppress(IndexError, ValueError):
+            if not int(line.split()[4], 16) & _UNSTABLE_FLAGS:
+                lines.append(line)
+    return machine_hosts(fib_trie, "\n".join(lines))
 
 
 class LocalLink(NamedTuple):

@@ -76,6 +76,8 @@ class PeerEntry:
     """The addresses that the current link confirms, or None if there is no link."""
     relayed: bool = False
     """Whether the link goes through a relay. The peer is then still dialled occasionally."""
+    last_reached: Address | None = None
+    """The address of this node's last successful dial."""
     attempts: int = 0
     dial_at_ms: int = 0
     dialing: bool = False
@@ -199,14 +201,20 @@ class PeerBook:
         return all(known.linked is not None or known.attempts for known in self.nodes.values())
 
     def addresses(self, node: NodeId) -> list[Address]:
-        """Return a node's addresses in dial order: fewest failures first, then most recently
-        working."""
+        """Return a node's addresses in dial order: fewest failures first, then the one that was
+        reached last, then most recently working."""
         known = self.nodes.get(node)
         if known is None:
             return []
         ranked = sorted(
             known.addresses.items(),
-            key=lambda item: (item[1].failures, -item[1].good_ms, item[1].source, str(item[0])),
+            key=lambda item: (
+                item[1].failures,
+                item[0] != known.last_reached,
+                -item[1].good_ms,
+                item[1].source,
+                str(item[0]),
+            ),
         )
         return [address for address, _ in ranked]
 
@@ -218,6 +226,7 @@ class PeerBook:
         known = self.nodes.get(node)
         if known is not None:
             known.dialing = False
+            known.last_reached = address
             if address in known.addresses:
                 known.addresses[address].failures = 0
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.core.wire.address import TcpAddress, UnixAddress
-from garage_lite.core.wire.interfaces import advertised_addresses, machine_hosts
+from garage_lite.core.wire.interfaces import advertised_addresses, machine_hosts, stable_hosts
 
 FIB_TRIE = """\
 Main:
@@ -51,3 +51,9 @@ def test_told_addresses() -> None:
     assert advertised_addresses(None, every, None, machine, "fe80::1%eth0") == ()
     assert advertised_addresses(None, None, None, machine, "10.8.0.3") == ()
     assert advertised_addresses(None, UnixAddress("/run/rpc.sock"), None, machine, None) == ()
+
+
+def test_ipv6_addresses_that_will_soon_be_gone_are_not_stable() -> None:
+    flags = {9: "80", 1: "01", 2: "20", 3: "40", 4: "08", 5: "zz"}
+    lines = "".join(f"20010db8{n:024x} 02 40 00 {flag} eth0\n" for n, flag in flags.items())
+    assert stable_hosts("", lines + IF_INET6) == ["2001:db8::7", "2001:db8::9"]

@@ -26,6 +26,13 @@ def machine_hosts(files: Files) -> list[str]:
     )
 
 
+def stable_hosts(files: Files) -> list[str]:
+    """Return the addresses of `machine_hosts` that last long enough to give them to peers."""
+    return interfaces.stable_hosts(
+        _text(files, f"{NETWORK}/fib_trie"), _text(files, f"{NETWORK}/if_inet6")
+    )
+
+
 def local_links(files: Files, hosts: Sequence[str]) -> tuple[interfaces.LocalLink, ...]:
     """Group the machine's addresses `hosts` by interface."""
     return interfaces.local_links(

@@ -24,7 +24,7 @@ from garage_lite.core.net.mesh.admission import Admission, StateStore
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import wait_for_event
-from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import read_members
 from garage_lite.core.wire.peer_book import FORGET_MS, PeerBook
@@ -58,8 +58,10 @@ class Gossip:
         call: Callable[[NodeId, str, Any, float], Awaitable[RpcReply]],
         connected: Callable[[], Collection[NodeId]],
         learnt: Callable[[], None],
+        own: Callable[[], list[Peer]],
     ) -> None:
-        """Create the service. `learnt()` is called when there are new addresses to dial."""
+        """Create the service. `learnt()` is called when there are new addresses to dial. `own()`
+        returns the addresses of this node that may have changed since its hellos."""
         self._book = book
         self._admission = admission
         self._clock = clock
@@ -74,8 +76,7 @@ class Gossip:
         self._dirty = False
         """Whether the peer book has unsaved changes."""
         self._turn = 0
-        self._own: list[Any] = []
-        """The gossip about this node itself: one entry, or none."""
+        self._own = own
         admission.on_change(self._mark_members_changed)
 
     def load(self, state_store: StateStore) -> None:
@@ -117,15 +118,15 @@ class Gossip:
         self._dirty = True
         self._news.set()
 
-    def announce(self, me: NodeId, address: TcpAddress | None) -> None:
-        """Gossip an address of this node that its hellos may not have carried, or stop doing so."""
-        own = [] if address is None else [[me, 0, [[str(address), 0]]]]
-        if own != self._own:
-            self._own = own
-            self._news.set()
+    def announce(self) -> None:
+        """Send this node's own addresses to all peers now, instead of with the next round."""
+        self._news.set()
 
     def _entries(self, only: Collection[NodeId] | None = None) -> list[Any]:
-        return [*self._book.gossip(self._clock.monotonic_ms(), only), *self._own]
+        entries = self._book.gossip(self._clock.monotonic_ms(), only)
+        if own := self._own():
+            entries.append([own[0].node, 0, [[str(each.address), 0] for each in own]])
+        return entries
 
     def _mark_members_changed(self) -> None:
         self._members_changed = True

@@ -8,7 +8,7 @@ persists nothing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Final, NamedTuple, TypeVar
@@ -17,12 +17,15 @@ from garage_lite.core.errors import Unavailable
 from garage_lite.core.layout.roles import NAME_CHARS_MAX, STORAGE_NODES_MAX
 from garage_lite.core.net.mesh.admission import InvitationExpired, InvitationUsed, Removed
 from garage_lite.core.net.mesh.authorization import JOIN, PREVIEW
+from garage_lite.core.net.rpc.dialer import resolve_address
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.session import RpcClient
 from garage_lite.core.net.rpc.transport import HandshakeRefused, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait
-from garage_lite.core.wire.address import Peer, TcpAddress, parse_peer
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.address import Address, Peer, TcpAddress, parse_peer
+from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
 
@@ -134,8 +137,10 @@ async def _at_any_address(
     Unreachable addresses are an error only if all of them are unreachable.
     """
 
-    async def at(address: TcpAddress) -> T:
-        inviter = Peer(invitation.inviter, address)
+    failures: list[Unreachable] = []
+
+    async def at(address: TcpAddress, resolved: Address) -> T:
+        inviter = Peer(invitation.inviter, resolved)
         try:
             async with RpcClient(inviter, network_key(invitation.secret), entropy, key) as client:
                 return await send(client, address)
@@ -143,27 +148,64 @@ async def _at_any_address(
             fault = _FAULTS.get(error.code, JoinFault.REFUSED)
             raise JoinFailed(fault, f"The node refused: {error.message}.") from error
 
-    tasks = [asyncio.create_task(at(address)) for address in invitation.addresses]
-    failures: list[Unreachable] = []
+    async def at_name(address: TcpAddress) -> T:
+        return await _first(
+            [at(address, each) for each in await resolve_address(address)], failures
+        )
+
+    try:
+        return await _first([at_name(address) for address in invitation.addresses], failures)
+    except _AllUnreachable:
+        raise _unreachable_error(invitation, failures) from None
+
+
+class _AllUnreachable(Exception):
+    """No attempt of `_first` has succeeded."""
+
+
+async def _first(attempts: list[Coroutine[Any, Any, T]], failures: list[Unreachable]) -> T:
+    """Return the first result, and add the errors before it to `failures`."""
+    tasks = [asyncio.create_task(attempt) for attempt in attempts]
     try:
         for done in asyncio.as_completed(tasks):
             try:
                 return await done
             except Unreachable as error:
                 failures.append(error)
+            except _AllUnreachable:
+                continue
     finally:
         await cancel_and_wait(*tasks)
-    raise _unreachable_error(failures)
+    raise _AllUnreachable
 
 
-def _unreachable_error(failures: list[Unreachable]) -> JoinFailed:
+def _unreachable_error(invitation: Invitation, failures: list[Unreachable]) -> JoinFailed:
     """Return the error for a join that reached no address, based on the attempt that got
     furthest."""
     reasons = "; ".join(error.message for error in failures)
     for kind, fault, text in _REASONS:
         if any(isinstance(error, kind) for error in failures):
             return JoinFailed(fault, f"{text}: {reasons}")
-    return JoinFailed(JoinFault.UNREACHABLE, f"The inviting node can't be reached: {reasons}")
+    match ReachableAddresses.of(invitation.addresses).scope:
+        case "local":
+            message: str = coded(
+                "join.local_only",
+                "The inviting node can't be reached, and the invitation has only local addresses."
+                " If that node is in another home, ask its owner to open its port and send a new"
+                " invitation. Otherwise, check that it is on. Details: {reason}",
+                reason=reasons,
+            )
+        case "ipv6":
+            message = coded(
+                "join.ipv6_only",
+                "The inviting node can't be reached, and its only public address is IPv6. This"
+                " network needs IPv6 too, and the other router must let the port through. Ask the"
+                " owner to open the port and send a new invitation. Details: {reason}",
+                reason=reasons,
+            )
+        case _:
+            message = f"The inviting node can't be reached: {reasons}"
+    return JoinFailed(JoinFault.UNREACHABLE, message)
 
 
 def _unreadable() -> JoinFailed:

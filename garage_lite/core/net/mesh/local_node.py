@@ -18,6 +18,7 @@ from garage_lite.core.net.rpc.session import (
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
+from garage_lite.core.wire.discovery.reachability import public_ipv6
 from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.core.wire.hello import BOOT_BYTES, Facts, Hello
 from garage_lite.core.wire.interfaces import WILDCARDS, advertised_addresses
@@ -66,6 +67,8 @@ class LocalNode:
         """The listening address, with the actual port once the mesh has started."""
         self.mapped: TcpAddress | None = None
         """The external address that the router forwards to this node, if any."""
+        self.name: str | None = None
+        """The dynamic DNS name of this node's network, if any."""
         self.facts: dict[str, Callable[[], Any]] = {WIDE_CIPHERS_FACT: wide_cipher_names}
         """The function that returns the current value of each fact, by name."""
 
@@ -74,7 +77,7 @@ class LocalNode:
 
         `link_host` is the local address of the link on which they will be sent.
         """
-        return self._with_mapped(self._configured_addresses(link_host))
+        return self._with_external(self._configured_addresses(link_host))
 
     def _configured_addresses(self, link_host: str | None) -> tuple[TcpAddress, ...]:
         machine = self._machine_hosts()
@@ -86,20 +89,42 @@ class LocalNode:
     def published_addresses(self) -> tuple[TcpAddress, ...]:
         """Return this node's addresses for nodes that have no link to it yet, most likely first.
 
-        Configured addresses come first, followed by all addresses of the machine and then the
-        router's.
+        Configured addresses come first, followed by the addresses of the machine and then the other
+        external ones.
         """
-        found = dict.fromkeys(self._configured_addresses(None))
-        bound = self.bound
-        if isinstance(bound, TcpAddress) and bound.host in WILDCARDS:
-            found |= dict.fromkeys(TcpAddress(host, bound.port) for host in self._machine_hosts())
-        return self._with_mapped(tuple(found))
+        return self._with_external((*self._configured_addresses(None), *self._listening()))
 
-    def _with_mapped(self, addresses: tuple[TcpAddress, ...]) -> tuple[TcpAddress, ...]:
-        """Return at most ADDRESSES_MAX addresses, always including the router's."""
-        if self.mapped is None or self.mapped in addresses[:ADDRESSES_MAX]:
-            return addresses[:ADDRESSES_MAX]
-        return (*addresses[: ADDRESSES_MAX - 1], self.mapped)
+    def _listening(self) -> list[TcpAddress]:
+        """Return the machine's addresses on which a wildcard listener accepts connections."""
+        bound = self.bound
+        if not isinstance(bound, TcpAddress) or bound.host not in WILDCARDS:
+            return []
+        hosts = (host for host in self._machine_hosts() if bound.host == "::" or ":" not in host)
+        return [TcpAddress(host, bound.port) for host in hosts]
+
+    def external_addresses(self) -> tuple[TcpAddress, ...]:
+        """Return the addresses for other networks that the node has found by itself: its dynamic
+        DNS name, the router's address and its public IPv6 address.
+
+        The last is left out if the configuration says which address to advertise.
+        """
+        bound, public = self.bound, self.settings.public
+        if not isinstance(bound, TcpAddress):
+            return ()
+        found = [] if self.mapped is None else [self.mapped]
+        if self.name is not None:
+            found.insert(0, TcpAddress(self.name, (self.mapped or public or bound).port))
+        if public is None and self.settings.subnet is None:
+            ipv6 = public_ipv6(address.host for address in self._listening())
+            found += [] if ipv6 is None else [TcpAddress(ipv6, bound.port)]
+        return tuple(found)
+
+    def _with_external(self, addresses: tuple[TcpAddress, ...]) -> tuple[TcpAddress, ...]:
+        """Return at most ADDRESSES_MAX addresses, always including the external ones."""
+        external = self.external_addresses()
+        found = list(dict.fromkeys((*addresses, *external)))
+        surplus = [each for each in found if each not in external][ADDRESSES_MAX - len(external) :]
+        return tuple(each for each in found if each not in surplus)
 
     def hello(self, link: Link, serial: int) -> Hello:
         bound = self.bound

@@ -48,6 +48,7 @@ from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.tasks import TaskSet
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
+from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.hello import Facts
 from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.pairing.invitation import Invitation
@@ -91,7 +92,9 @@ class Mesh:
         self.book = book = PeerBook(key.node)
         links = LinkTable(book, clock, entropy, self._tasks.spawn, settings.ping_seconds, wake.set)
         self._links = links
-        self._gossip = Gossip(book, admission, clock, self._urgent_call, links.connected, wake.set)
+        self._gossip = Gossip(
+            book, admission, clock, self._urgent_call, links.connected, wake.set, self._external
+        )
         self._server = RpcServer(
             key,
             settings.network_key,
@@ -227,13 +230,27 @@ class Mesh:
         """Return this node's addresses for nodes that have no link to it yet, most likely first."""
         return self._local.published_addresses()
 
+    def reachable_addresses(self) -> ReachableAddresses:
+        """Return the addresses that an invitation made now would have, and whether all are local.
+
+        A public address may still be blocked by a firewall.
+        """
+        return ReachableAddresses.of(self.published_addresses())
+
     def announce_mapped_address(self, address: TcpAddress | None) -> None:
         """Set the external address that the router forwards to this node.
 
         Connected peers learn it at once. Hellos and invitations include it from now on.
         """
-        self._local.mapped = address
-        self._gossip.announce(self.key.node, address)
+        if address != self._local.mapped:
+            self._local.mapped = address
+            self._gossip.announce()
+
+    def announce_name(self, name: str | None) -> None:
+        """Like `announce_mapped_address`, for a dynamic DNS name of this node's network."""
+        if name != self._local.name:
+            self._local.name = name
+            self._gossip.announce()
 
     async def connect_to(self, peer: Peer) -> None:
         """Admit a node and connect to it, at an administrator's request.
@@ -265,6 +282,9 @@ class Mesh:
             self._wake.set()
 
     # --- callbacks of the components
+
+    def _external(self) -> list[Peer]:
+        return [Peer(self.key.node, address) for address in self._local.external_addresses()]
 
     def _authorizer(self, link: Link) -> Mapping[str, Handler]:
         return LinkAuthorizer(

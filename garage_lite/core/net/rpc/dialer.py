@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import chain, zip_longest
 from typing import Final
 
 from garage_lite.core.net.rpc.transport import Link, Unreachable
@@ -24,7 +25,8 @@ Dial = Callable[[Address], Awaitable[Link]]
 
 
 async def resolve_address(address: Address) -> Sequence[Address]:
-    """Resolve a host name to its IP addresses, in the system's order.
+    """Resolve a host name to its IP addresses, in the system's order, but alternating between IPv4
+    and IPv6, so that a family that does not work delays the other only once (RFC 8305).
 
     A literal address resolves to itself. Raises Unreachable.
     """
@@ -38,7 +40,10 @@ async def resolve_address(address: Address) -> Sequence[Address]:
         raise Unreachable(f"{address.host}: the DNS lookup timed out") from error
     except (OSError, UnicodeError) as error:
         raise Unreachable(f"{address.host}: no address is known for this name") from error
-    hosts = dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in found)
+    families: dict[int, dict[str, None]] = {}
+    for family, *_, sockaddr in found:
+        families.setdefault(family, {})[str(sockaddr[0])] = None
+    hosts = filter(None, chain.from_iterable(zip_longest(*families.values())))
     return [TcpAddress(host, address.port) for host in hosts][:RESOLVED_MAX]
 
 

@@ -1,14 +1,41 @@
-"""Turns the results of dial-back tests into advice on ports and routers. No I/O."""
+"""Tells which addresses work from other networks, and turns the results of dial-back tests into
+advice on ports and routers. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
+from garage_lite.core.wire.address import TcpAddress
+
 CGNAT_NETWORK: Final = IPv4Network("100.64.0.0/10")
 """The address range for carrier-grade NAT (RFC 6598)."""
+_LOCAL_DOMAINS: Final = (
+    *(".local", ".localhost", ".localdomain", ".lan", ".home", ".home.arpa", ".internal"),
+    *(".fritz.box", ".ts.net"),
+)
+"""Names below these resolve only within a home network or a VPN."""
+
+
+class ReachableAddresses(NamedTuple):
+    """The addresses that a node gives to a machine that has never connected to it."""
+
+    addresses: tuple[TcpAddress, ...]
+    is_local_only: bool
+    """Whether none of them works from another network, except through a VPN."""
+
+    @classmethod
+    def of(cls, addresses: tuple[TcpAddress, ...]) -> ReachableAddresses:
+        return cls(addresses, are_local(addresses))
+
+    @property
+    def scope(self) -> str:
+        """Who can use them: "local", "ipv6" for networks that have IPv6, or "public"."""
+        if self.is_local_only:
+            return "local"
+        return "ipv6" if are_local(a for a in self.addresses if ":" not in a.host) else "public"
 
 
 class DialAttempt(NamedTuple):
@@ -85,7 +112,7 @@ def _advice(
     router_host: str | None,
 ) -> tuple[Advice, ...]:
     found = []
-    if any(":" in host and is_public(host) for host in own_hosts):
+    if public_ipv6(own_hosts) is not None:
         found.append(Advice.ALLOW_IPV6)
     is_shared = any(is_shared_address(host) for host in own_hosts) or (
         router_host is not None and (not is_public(router_host) or router_host != (seen or ""))
@@ -103,6 +130,23 @@ def is_public(host: str) -> bool:
     """Return whether the IP address is globally routable."""
     address = _parsed(host)
     return address is not None and address.is_global
+
+
+def is_local(host: str) -> bool:
+    """Return whether an IP address or a host name has a meaning only in a private network."""
+    if _parsed(host) is not None:
+        return not is_public(host)
+    name = host.lower().removesuffix(".")
+    return "." not in name or name.endswith(_LOCAL_DOMAINS)
+
+
+def are_local(addresses: Iterable[TcpAddress]) -> bool:
+    return all(is_local(address.host) for address in addresses)
+
+
+def public_ipv6(hosts: Iterable[str]) -> str | None:
+    """Return the first globally routable IPv6 address."""
+    return next((host for host in hosts if ":" in host and is_public(host)), None)
 
 
 def is_shared_address(host: str) -> bool:

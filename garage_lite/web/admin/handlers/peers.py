@@ -12,6 +12,7 @@ from garage_lite.core.model.settings import CLUSTER
 from garage_lite.core.net.mesh.admission import OpenInvitation
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import parse_peer
+from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -59,6 +60,7 @@ async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
         "id": invitation_id(network_key(invitation.secret)),
         "joinString": encode(invitation),
         "addresses": [str(address) for address in invitation.addresses],
+        "addressScope": ReachableAddresses.of(invitation.addresses).scope,
         "expiration": invitation.expires_s,
     }
 

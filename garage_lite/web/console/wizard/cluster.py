@@ -110,6 +110,7 @@ def _page(
             hint=t("cluster.string_hint"),
             wrong=wrong_join,
         )
+        + notice(t("network.members_see"))
         + '</div><div class="restore stack"><div class="field">'
         f'<label for="kit">{escape(t("cluster.kit"))}</label>'
         '<textarea id="kit" name="kit" rows="5" class="mono" spellcheck="false"'

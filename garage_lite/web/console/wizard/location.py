@@ -9,6 +9,8 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.wire.discovery.reachability import are_local
+from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
@@ -62,6 +64,8 @@ def _page(
     t = ctx.t
     joins = bool(drafts.get("join"))
     alert = f"{notice(t('place.failed', why=failure), 'bad')}" if failure else ""
+    if joins and not failure and are_local(addresses := decode(drafts["join"]).addresses):
+        alert = notice(t("network.join_local", addresses=", ".join(map(str, addresses))))
     body = (
         f"<p>{escape(t('place.intro'))}</p>{alert}"
         '<form class="card stack wide" method="post" action="/setup/place">'

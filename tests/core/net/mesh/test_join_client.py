@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 from dataclasses import replace
 
 import pytest
@@ -13,6 +15,7 @@ from garage_lite.core.net.mesh.join_client import (
     redeem_invitation,
 )
 from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
 from garage_lite.system import SystemClock, SystemEntropy
@@ -89,3 +92,35 @@ async def test_a_man_in_the_middle_learns_nothing() -> None:
         stolen._open = [replace(stolen._open[0], network_key=network_key(invitation.secret))]
         assert await fault_of(led_astray) is JoinFault.OTHER_NODE
         assert stolen.invitations()[0].joined is None
+
+
+async def test_a_silent_address_of_a_name_does_not_delay_the_others(monkeypatch) -> None:
+    async def getaddrinfo(host, port):
+        return [(socket.AF_INET, 0, 0, "", (each, port)) for each in ("127.0.0.2", "127.0.0.1")]
+
+    async with nodes(1) as (a,):
+        invitation = await a.running.invite(60)
+        name = TcpAddress("attic.test", invitation.addresses[0].port)
+        monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", getaddrinfo)
+        with socket.create_server(("127.0.0.2", name.port)):
+            named = replace(invitation, addresses=(name,))
+            grant = await redeem_invitation(named, JOINER, ENTROPY)
+        assert grant.peers[0] == f"{a.id.hex()}@{name}"
+
+
+@pytest.mark.parametrize(
+    ("host", "cause"),
+    [
+        ("192.168.1.11", "only local addresses"),
+        ("2a01:e0a::11", "only public address is IPv6"),
+        ("attic.example.org", "can't be reached: no route"),
+    ],
+)
+async def test_an_unreachable_inviter_is_explained_by_its_addresses(host, cause, monkeypatch):
+    async def unreachable(address):
+        raise Unreachable("no route")
+
+    monkeypatch.setattr("garage_lite.core.net.mesh.join_client.resolve_address", unreachable)
+    invitation = Invitation(OTHER.node, b"s" * 16, (TcpAddress(host, 3901),), 0)
+    with pytest.raises(JoinFailed, match=cause):
+        await redeem_invitation(invitation, JOINER, ENTROPY)

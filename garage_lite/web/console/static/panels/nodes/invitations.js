@@ -12,6 +12,8 @@ import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Nearby, SecondNodeWarning } from "./nearby.js";
 
+const SCOPE_WARNINGS = { local: "network.local_only", ipv6: "network.ipv6_only" };
+
 export function Invitations() {
   const [made, setMade] = useState(null);
   const [checking, setChecking] = useState(false);
@@ -30,6 +32,10 @@ export function Invitations() {
         <button class="button small" onClick=${() => revoke(one.id)}>${t("invite.revoke")}</button></li>`)}</ul></section>`}
     <${Nearby} />
     ${made && html`<${Dialog} title=${t("invite.button")} close=${() => setMade(null)}>
+      ${SCOPE_WARNINGS[made.addressScope] && html`<${Notice} kind="warn"
+        action=${html`<button class="button small" onClick=${() => { setMade(null); setChecking(true); }}>${t("reach.button")}</button>`}>
+        ${t(SCOPE_WARNINGS[made.addressScope], { addresses: made.addresses.join(", ") })} ${t("network.open_first")}<//>`}
+      <${Notice} kind="warn">${t("network.members_see")}<//>
       <p>${t("invite.hint", { choice: t("cluster.join") })}</p><${Copyable} text=${made.joinString} label=${t("invite.copy")} />
       <${SecondNodeWarning} />
       <div class="qr-frame"><${Qr} text=${made.joinString} /></div>
