@@ -60,6 +60,7 @@ REQUIREMENTS: Final = {
             "miniupnpd": "miniupnpd-nftables",
             "nft": "nftables",
             "rclone": "rclone",
+            "upnpc": "miniupnpc",
         }
     ),
     "power-cuts": Requirements(

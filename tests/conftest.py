@@ -40,6 +40,9 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 # No test may reach a real certificate authority. The tests that start pebble name lego themselves.
 os.environ["GARAGE_LITE_LEGO"] = "/nonexistent/lego"
 
+# No test may ask this machine's router. Nodes behind tests/cluster/home_router.py turn it on again.
+os.environ["GARAGE_LITE_ROUTER"] = "off"
+
 # Loading the public certificate authorities would be a sixth of each node's start.
 process.NODE_ENVIRONMENT["SSL_CERT_FILE"] = os.devnull
 

@@ -4,27 +4,31 @@ from __future__ import annotations
 
 import platform
 import socket
-from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final
 
 from garage_lite import FEATURES, __version__
 from garage_lite.core.disk.fs.atomic import read_whole
-from garage_lite.core.disk.fs.interfaces import gateway
-from garage_lite.core.net.lan.port_mapping import PortMapper, Router
+from garage_lite.core.net.lan.port_mapping import PortMapper, RouterPort
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.port_mapping import mapping_nonce
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.services.operations import OPERATIONS
+from garage_lite.system import environment
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.http.server import split_address
+
+if TYPE_CHECKING:
+    from garage_lite.core.net.lan.routers import Routers, UpnpRouter
+
+ROUTER_VARIABLE: Final = "GARAGE_LITE_ROUTER"
 
 
 def admin_context(node: Node, mesh: Mesh) -> AdminContext:
@@ -59,7 +63,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         access=_access(node),
         operations=OPERATIONS,
         mesh=mesh,
-        port_mapper=_port_mapper(node, mesh),
+        router_port=_router_port(node, mesh),
         started_us=node.platform.clock.monotonic_us(),
         config_text=config_text,
     )
@@ -100,21 +104,36 @@ def _port(address: object) -> int | None:
     return None if text.startswith("/") else split_address(text)[1]
 
 
-def _port_mapper(node: Node, mesh: Mesh) -> PortMapper | None:
-    bound = mesh.bound
+def _router_port(node: Node, mesh: Mesh) -> RouterPort | None:
+    bound, finder = mesh.bound, RouterFinder(node)
     if not isinstance(bound, TcpAddress):
         return None
-    return PortMapper(router_finder(node), lambda: bound.port, mesh.announce_mapped_address)
+    return RouterPort(
+        PortMapper(finder.ipv4, lambda: bound.port, mesh.announce_mapped_address),
+        PortMapper(finder.ipv6, lambda: bound.port if bound.host == "::" else None),
+    )
 
 
-def router_finder(node: Node) -> Callable[[], Router | None]:
-    """Return a function that returns the network's current router, if there is one."""
+class RouterFinder:
+    """Returns the network's current routers, if there are any. The methods block."""
 
-    def router() -> Router | None:
-        host = gateway(node.platform.files)
-        return None if host is None else Router(host, mapping_nonce(node.key.secret, host))
+    def __init__(self, node: Node) -> None:
+        self._node = node
 
-    return router
+    @cached_property
+    def _routers(self) -> Routers | None:
+        if environment().get(ROUTER_VARIABLE) == "off":
+            return None
+        from garage_lite.core.net.lan.routers import Routers
+
+        path = environment().get("PATH", "/usr/local/bin:/usr/bin")
+        return Routers(self._node.platform.files, self._node.key.secret, path)
+
+    def ipv4(self) -> UpnpRouter | None:
+        return None if self._routers is None else self._routers.ipv4()
+
+    def ipv6(self) -> UpnpRouter | None:
+        return None if self._routers is None else self._routers.ipv6()
 
 
 def _access(node: Node) -> TokenAuthorizer:

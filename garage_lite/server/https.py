@@ -19,7 +19,7 @@ from garage_lite.core.errors import CannotListen
 from garage_lite.node import Node
 from garage_lite.privileged.protocol import SOCKET, WEB_PORTS, Refused
 from garage_lite.privileged.web_ports import request_bound_socket
-from garage_lite.server.admin_context import router_finder
+from garage_lite.server.admin_context import RouterFinder
 from garage_lite.services.certificates.forwarding import WebPortForwarding
 from garage_lite.services.certificates.probe import CHALLENGE_PATH, HTTP_PORT, PortProbe
 from garage_lite.services.certificates.router import HostRouter, PublicHosts, host_of
@@ -75,7 +75,7 @@ class PublicPorts:
         self.probe = PortProbe(node.platform.entropy)
         own = (self._config.http_bind_addr.port, self._config.bind_addr.port)
         mapped = own if own == (HTTP_PORT, self.public_port) else ()
-        self.forwarding = WebPortForwarding(router_finder(node), mapped)
+        self.forwarding = WebPortForwarding(RouterFinder(node).ipv4, mapped)
         self._hosts = PublicHosts("", node.catalog)
         self._router: HostRouter | None = None
         self._https: HttpListener | None = None

@@ -134,9 +134,9 @@ async def open_listeners(
         if console_listeners.has_public_port:
             await https.get()
         await stop.enter_async_context(imports)
-        if admin.port_mapper is not None:
-            admin.port_mapper.start(partial(network.is_port_mapping_enabled, admin))
-            stop.push_async_callback(admin.port_mapper.stop)
+        if admin.router_port is not None:
+            admin.router_port.start(partial(network.is_port_mapping_enabled, admin))
+            stop.push_async_callback(admin.router_port.stop)
         await stop.enter_async_context(in_background(HealthMonitor(admin).run()))
         yield
 

@@ -36,6 +36,8 @@ DEBIAN_FILES: Final = {
     "libc-bin": r"/usr/lib/locale/C\.utf8/.*",
     "libc6": r"(/usr)?/lib[^/]*/([^/]+/)?[^/]+\.so[.\d]*",
     "libgcc-s1": r".*/libgcc_s\.so\.1",
+    "libminiupnpc17": r".*/libminiupnpc\.so[.\d]*",
+    "miniupnpc": r"/usr/bin/upnpc",
     "tini": r"/usr/bin/tini",
     "tzdata": r"/usr/share/zoneinfo/(?!right/|posix/|localtime).*",
 }

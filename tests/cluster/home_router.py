@@ -6,6 +6,7 @@ second link that leads only to the test, which uses it to query the nodes.
 
 from __future__ import annotations
 
+import itertools
 import os
 import subprocess
 from collections.abc import Iterator
@@ -19,6 +20,10 @@ from tests.waiting import until
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
 OUTSIDE, FRIEND = "8.8.4.1", "8.8.4.9"
 """Public addresses, known only in these namespaces. The router maps no ports on private ones."""
+INSIDE6, GATEWAY6, DEPRECATED6 = "2a01:e0a:1::20", "2a01:e0a:1::1", "2a01:e0a:1::10"
+OUTSIDE6, FRIEND6 = "2a01:e0a:2::1", "2a01:e0a:2::9"
+
+_HOMES = itertools.count()
 
 RULES = """
 table inet filter {
@@ -34,7 +39,7 @@ table inet filter {
     }
     chain postrouting {
         type nat hook postrouting priority 100;
-        oifname "outside" masquerade
+        meta nfproto ipv4 oifname "outside" masquerade
         jump opened_from
     }
     chain opened { }
@@ -45,9 +50,8 @@ table inet filter {
 SETTINGS = f"""
 ext_ifname=outside
 listening_ip=inside
-enable_natpmp=yes
-enable_upnp=no
 secure_mode=yes
+min_lifetime=1
 uuid=00000000-0000-0000-0000-000000000001
 upnp_table_name=filter
 upnp_nat_table_name=filter
@@ -59,41 +63,103 @@ deny 0-65535 0.0.0.0/0 0-65535
 """
 
 
+PCP_ONLY = "enable_natpmp=yes\nenable_upnp=no\n"
+UPNP_ONLY = "enable_natpmp=no\nenable_upnp=yes\n"
+_NO_PCP = """
+add chain inet filter input { type filter hook input priority 0; }
+add rule inet filter input udp dport 5351 reject
+"""
+"""miniupnpd answers PCP over IPv6 whatever its settings say."""
+
+
+class HomeRouter:
+    """miniupnpd and the firewall that it changes."""
+
+    def __init__(self, directory: Path, name: str) -> None:
+        self._directory, self.within = directory, ("ip", "netns", "exec", name)
+        self._daemon: subprocess.Popen[bytes] | None = None
+
+    def start(self, protocols: str) -> None:
+        """Start without any mappings."""
+        self.stop()
+        rules, settings, log = (self._directory / name for name in ("rules", "settings", "log"))
+        rules.write_text(f"flush ruleset{RULES}{'' if PCP_ONLY in protocols else _NO_PCP}")
+        settings.write_text(protocols + SETTINGS)
+        _run(*self.within, "nft", "-f", str(rules))
+        with log.open("wb") as output:
+            command = ["miniupnpd", "-d", "-f", str(settings), "-P", str(self._directory / "pid")]
+            self._daemon = subprocess.Popen([*self.within, *command], stdout=output, stderr=output)
+        until(
+            lambda: "listening" in log.read_text().lower(), process=self._daemon, log=log.read_text
+        )
+
+    def use_address(self, address: str) -> None:
+        """Replace the external IPv4 address."""
+        _run(*self.within, "ip", "-4", "addr", "flush", "dev", "outside")
+        _run(*self.within, "ip", "addr", "add", f"{address}/24", "dev", "outside")
+
+    def stop(self) -> None:
+        if self._daemon is not None:
+            self._daemon.terminate()
+            self._daemon.wait()
+            self._daemon = None
+
+
 class Homes(NamedTuple):
     box: Machine
     """Unreachable from outside unless the router forwards a port to it."""
     friend: Machine
+    router: HomeRouter
 
 
 @contextmanager
-def homes(directory: Path) -> Iterator[Homes]:
-    """Create both homes and the router. Requires root, nft and miniupnpd."""
-    names = [f"glh{os.getpid()}{kind}" for kind in ("b", "r", "f")]
-    box, router, friend = names
+def homes(
+    directory: Path, protocols: str = PCP_ONLY, *, ipv6: bool = False, cabled: bool = True
+) -> Iterator[Homes]:
+    """Create both homes and the router. Requires root, nft and miniupnpd.
+
+    A node asks the router only if it is started without GARAGE_LITE_ROUTER, which all tests set.
+    Machines that are not `cabled` have no link to the test, so this machine's addresses stay as
+    they are.
+    """
+    mark = f"glh{os.getpid()}x{next(_HOMES)}"
+    box, router, friend = names = [f"{mark}{kind}" for kind in ("b", "r", "f")]
     with ExitStack() as undo:
         for name in names:
             _run("ip", "netns", "add", name)
             undo.callback(_run, "ip", "netns", "del", name)
             _run("ip", "-n", name, "link", "set", "lo", "up")
+            _run("ip", "netns", "exec", name, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0")
         _join((router, "inside", GATEWAY), (box, "home", INSIDE))
         _join((router, "outside", OUTSIDE), (friend, "home", FRIEND))
         _run("ip", "-n", box, "route", "add", "default", "via", GATEWAY)
-        within = ("ip", "netns", "exec", router)
-        _run(*within, "sysctl", "-qw", "net.ipv4.ip_forward=1")
-        for name, text in (("rules", RULES), ("settings", SETTINGS)):
-            (directory / name).write_text(text)
-        _run(*within, "nft", "-f", str(directory / "rules"))
-        with (directory / "log").open("wb") as log:
-            daemon = subprocess.Popen(
-                [*within, "miniupnpd", "-d", "-f", str(directory / "settings")],
-                stdout=log,
-                stderr=log,
-            )
-        undo.callback(daemon.wait)
-        undo.callback(daemon.terminate)
-        log = (directory / "log").read_text
-        until(lambda: "Listening" in log(), process=daemon, log=log)
-        yield Homes(_cabled(undo, box, 1), _cabled(undo, friend, 2))
+        if ipv6:
+            _add_ipv6(box, router, friend)
+        home_router = HomeRouter(directory, router)
+        _run(*home_router.within, "sysctl", "-qw", "net.ipv4.ip_forward=1")
+        undo.callback(home_router.stop)
+        home_router.start(protocols)
+        if cabled:
+            yield Homes(_cabled(undo, box, 1), _cabled(undo, friend, 2), home_router)
+        else:
+            inside, outside = (("ip", "netns", "exec", name) for name in (box, friend))
+            yield Homes(Machine(INSIDE, inside), Machine(FRIEND, outside), home_router)
+
+
+def _add_ipv6(box: str, router: str, friend: str) -> None:
+    """Route IPv6 as homes do: without NAT, through the router's link-local address."""
+    for name, end, address, *more in (
+        (router, "inside", GATEWAY6),
+        (router, "inside", "fe80::1"),
+        (router, "outside", OUTSIDE6),
+        (box, "home", INSIDE6),
+        (box, "home", DEPRECATED6, "preferred_lft", "0"),
+        (friend, "home", FRIEND6),
+    ):
+        _run("ip", "-n", name, "addr", "add", f"{address}/64", "dev", end, "nodad", *more)
+    _run("ip", "-n", box, "-6", "route", "add", "default", "via", "fe80::1", "dev", "home")
+    _run("ip", "-n", friend, "-6", "route", "add", "default", "via", OUTSIDE6)
+    _run("ip", "netns", "exec", router, "sysctl", "-qw", "net.ipv6.conf.all.forwarding=1")
 
 
 def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:

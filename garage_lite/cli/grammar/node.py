@@ -74,6 +74,12 @@ COMMANDS: Final = (
         run="remote.health:reachable",
     ),
     command(
+        "node open-port",
+        "Ask the router to let other nodes in, now and after restarts",
+        run="remote.nodes:open_port",
+    ),
+    command("node close-port", "Close the port on the router", run="remote.nodes:close_port"),
+    command(
         "events", "List past problems in the cluster, newest first", run="remote.health:events"
     ),
     command(

@@ -1,5 +1,5 @@
 """The membership commands: `node connect`, `invite`, `invitations`, `revoke`, `admit` and
-`remove`. Also `node limit`.
+`remove`. Also `node limit`, `open-port` and `close-port`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ async def invite(context: Context, api: Api) -> None:
     invitation = await api.call("InviteClusterNode", body)
     if warning := _SCOPE_WARNINGS.get(invitation.get("addressScope")):
         text = translate("en", warning, addresses=", ".join(invitation["addresses"]))
-        print(f"Warning: {text} {translate('en', 'network.open_first')}", file=sys.stderr)
+        advice = "For another home, run `garage-lite node open-port` and invite again."
+        print(f"Warning: {text} {advice}", file=sys.stderr)
     if context.values["quiet"]:
         print(invitation["joinString"])
         return
@@ -46,6 +47,24 @@ async def invite(context: Context, api: Api) -> None:
     print(f"It will look for this node at {', '.join(invitation['addresses'])}.")
     print("Anyone who has this line can use it to join once, so send it securely. To revoke it:")
     print(f"\n    garage-lite node revoke {invitation['id']}")
+
+
+async def open_port(context: Context, api: Api) -> int:
+    """The exit code is 1 if the router opened the port, but not on a public address."""
+    port = await api.call("SetRouterPort", {"open": True})
+    if port.get("ipv4Error"):
+        print(translate("en", "network.no_ipv4", reason=printable(port["ipv4Error"]["message"])))
+    else:
+        text = "network.port_open" if port.get("isPublic", True) else "network.port_private"
+        print(translate("en", text, host=port["host"] or "?", port=port["port"]))
+    if port.get("pinhole"):
+        print(translate("en", "network.pinhole", pinhole=port["pinhole"]))
+    return 0 if port.get("isPublic", True) or port.get("pinhole") else 1
+
+
+async def close_port(context: Context, api: Api) -> None:
+    await api.call("SetRouterPort", {"open": False})
+    print("The node no longer asks the router to keep its port open.")
 
 
 async def invitations(context: Context, api: Api) -> None:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from garage_lite.core.disk.fs.interfaces import gateway, machine_hosts
+from garage_lite.core.net.rpc.sockets import source_address
 from garage_lite.core.ports import Entropy, Files
 from garage_lite.services.certificates import probe
 from garage_lite.services.certificates.diagnosis import Observations, Reply, is_public
@@ -54,5 +55,5 @@ async def _test_ports(ports: Ports, domain: str, address: str) -> Mapping[int, R
 
 def _own_addresses(files: Files) -> list[str]:
     router = gateway(files)
-    first = None if router is None else probe.source_address(router)
+    first = None if router is None else source_address(router)
     return sorted(machine_hosts(files), key=lambda each: each != first)

@@ -1,4 +1,4 @@
-"""Asks the home router for its address, and to forward the web ports, by PCP or NAT-PMP."""
+"""Asks the home router for its address, and to forward the web ports."""
 
 from __future__ import annotations
 

@@ -17,13 +17,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote, quote_plus
 
-from garage_lite.core.limits import KIB
+from garage_lite.core.net.programs import run_program
 from garage_lite.services.certificates.settings import DNS_01, HTTP_01, HttpsSettings
 
 PROGRAM_VARIABLE: Final = "GARAGE_LITE_LEGO"
 SECONDS_MAX: Final = {HTTP_01: 300, DNS_01: 2400}
 """Some DNS providers take half an hour to publish a record."""
-OUTPUT_BYTES_MAX: Final = 16 * KIB
 DETAIL_CHARS_MAX: Final = 600
 MISSING: Final = (
     "The program lego, which obtains the certificates, is not installed. On Debian:"
@@ -204,29 +203,8 @@ async def _run(
 ) -> tuple[int, str]:
     """Return lego's exit status and the end of its output. Cancellation kills the process."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            program,
-            *words,
-            cwd=home,
-            env=environment,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            start_new_session=True,  # Ctrl-C stops the node, which then ends lego
-        )
-    except OSError as error:
-        raise OrderFailed(f"{program} can't be run: {error.strerror}.", is_local=True) from error
-    assert process.stdout is not None
-    output = b""
-    try:
-        async with asyncio.timeout(seconds):
-            while part := await process.stdout.read(OUTPUT_BYTES_MAX):
-                output = (output + part)[-OUTPUT_BYTES_MAX:]
-            return await process.wait(), output.decode("utf-8", "replace")
+        return await run_program([str(program), *words], environment, str(home), seconds)
     except TimeoutError as error:
         raise OrderFailed(f"lego did not finish within {seconds // 60} minutes.") from error
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.communicate()
+    except OSError as error:
+        raise OrderFailed(f"{program} can't be run: {error.strerror}.", is_local=True) from error

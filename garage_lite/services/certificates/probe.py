@@ -60,14 +60,6 @@ async def _resolve(name: str, family: int) -> list[str] | None:
     return sorted(each for each in addresses if ip_address(each) not in _DNS64)[:ADDRESSES_MAX]
 
 
-def source_address(router: str) -> str | None:
-    """Return this machine's address on the router's network. Nothing is sent."""
-    with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as unused:
-        unused.connect((router, 9))
-        return str(unused.getsockname()[0])
-    return None
-
-
 class PortProbe:
     """Connects to the web ports of an address, and recognizes the connections that arrive here."""
 

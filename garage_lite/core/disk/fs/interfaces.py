@@ -8,7 +8,7 @@ from typing import Final
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 from garage_lite.core.wire import interfaces
-from garage_lite.core.wire.discovery.port_mapping import gateway_of
+from garage_lite.core.wire.discovery.port_mapping import gateway_of, ipv6_gateway_of
 
 _READ_BYTES_MAX: Final = MIB
 NETWORK: Final = "/proc/self/net"
@@ -43,6 +43,11 @@ def local_links(files: Files, hosts: Sequence[str]) -> tuple[interfaces.LocalLin
 def gateway(files: Files) -> str | None:
     """Return the IPv4 address of the default gateway, or None if there is none."""
     return gateway_of(_text(files, f"{NETWORK}/route"))
+
+
+def ipv6_gateway(files: Files) -> tuple[str, str] | None:
+    """Return the IPv6 address and the interface of the default gateway, if there is one."""
+    return ipv6_gateway_of(_text(files, f"{NETWORK}/ipv6_route"))
 
 
 def _text(files: Files, path: str) -> str:

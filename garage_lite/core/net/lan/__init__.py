@@ -3,4 +3,6 @@
 
     mdns            announces this node and discovers others by multicast DNS
     port_mapping    requests and renews a port mapping by PCP or NAT-PMP
+    upnp            the same requests by UPnP, through the program upnpc
+    routers         finds the network's router, and tries its protocols in turn
 """

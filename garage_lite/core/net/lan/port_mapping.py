@@ -1,24 +1,29 @@
 """Requests a port mapping from the local router by PCP or NAT-PMP, and renews it before it
-expires.
+expires. routers.py adds UPnP.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import logging
 from collections.abc import Callable
 from typing import Final, TypeVar
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import BadContent, Unavailable
+from garage_lite.core.net.rpc.sockets import datagram_socket
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import (
+    PCP,
     RESPONSE_BYTES_MAX,
     ROUTER_PORT,
+    UPNP,
     Mapping,
     OtherProtocol,
+    RouterRefused,
     has_lost_mappings,
     pcp_announce_request,
     pcp_request,
@@ -41,6 +46,8 @@ TRIES: Final = 5
 CHECK_SECONDS: Final = 10.0
 EPOCH_SECONDS: Final = 60.0
 """Interval between checks whether the router has restarted and lost the mapping."""
+UPNP_RENEWAL_SECONDS: Final = 300.0
+"""UPnP has no epoch, so only a renewal shows that the router has restarted or has a new address."""
 FIRST_RETRY_SECONDS: Final = 30.0
 """Delay after the first failure, which doubles up to RETRY_SECONDS. After a power cut, the router
 often starts later than the node."""
@@ -48,41 +55,49 @@ RETRY_SECONDS: Final = 600.0
 
 
 class NoRouter(Unavailable):
-    """The router does not answer: it knows neither PCP nor NAT-PMP, or they are switched off."""
+    """The router does not answer: it knows none of the protocols, or they are switched off."""
 
 
 class _ResponseProtocol(asyncio.DatagramProtocol):
     def __init__(self) -> None:
-        self.received: asyncio.Queue[bytes] = asyncio.Queue(16)
+        self.received: asyncio.Queue[bytes | None] = asyncio.Queue(16)
+        """None stands for a closed port."""
 
     def datagram_received(self, data: bytes, addr: object) -> None:
         with contextlib.suppress(asyncio.QueueFull):
             self.received.put_nowait(data[:RESPONSE_BYTES_MAX])
 
     def error_received(self, exc: Exception) -> None:
-        """Ignore the error, which a closed port causes. The next attempt decides the outcome."""
+        if isinstance(exc, OSError) and exc.errno == errno.ECONNREFUSED:
+            with contextlib.suppress(asyncio.QueueFull):
+                self.received.put_nowait(None)
 
 
 class Router:
     """A PCP and NAT-PMP client for one gateway."""
 
-    def __init__(self, host: str, nonce: bytes, port: int = ROUTER_PORT) -> None:
+    def __init__(
+        self, host: str, nonce: bytes, port: int = ROUTER_PORT, own_host: str | None = None
+    ) -> None:
         """Create a client.
 
         `nonce` is NONCE_BYTES random bytes. It must stay the same for as long as this node may want
-        to change the mapping.
+        to change the mapping. `own_host` is the address to send from, and thus to map.
         """
         self._address, self._nonce = (host, port), nonce
+        self._own = None if own_host is None else (own_host, 0)
+
+    async def _connect(self) -> tuple[asyncio.DatagramTransport, _ResponseProtocol]:
+        return await asyncio.get_running_loop().create_datagram_endpoint(
+            _ResponseProtocol, sock=datagram_socket(self._address, self._own)
+        )
 
     async def map(self, port: int, seconds: int = MAPPED_SECONDS, external: int = 0) -> Mapping:
         """Request a mapping of a TCP port for `seconds`, preferably to the port `external`.
 
         Raises NoRouter, RouterRefused.
         """
-        loop = asyncio.get_running_loop()
-        transport, protocol = await loop.create_datagram_endpoint(
-            _ResponseProtocol, remote_addr=self._address
-        )
+        transport, protocol = await self._connect()
         try:
             own_host = str(transport.get_extra_info("sockname")[0])
             request = pcp_request(own_host, port, seconds, self._nonce, external)
@@ -107,9 +122,7 @@ class Router:
 
         Raises NoRouter, RouterRefused.
         """
-        transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(
-            _ResponseProtocol, remote_addr=self._address
-        )
+        transport, protocol = await self._connect()
         try:
             return await self._request(transport, protocol, pmp_address_request(), read_pmp_address)
         finally:
@@ -117,9 +130,7 @@ class Router:
 
     async def epoch(self, is_pcp: bool) -> int:
         """Ask for the seconds since the router last lost its mappings. Raises NoRouter."""
-        transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(
-            _ResponseProtocol, remote_addr=self._address
-        )
+        transport, protocol = await self._connect()
         try:
             if is_pcp:
                 request = pcp_announce_request(str(transport.get_extra_info("sockname")[0]))
@@ -145,6 +156,8 @@ class Router:
                 async with asyncio.timeout(FIRST_WAIT_SECONDS * 2**attempt):
                     while True:
                         data = await protocol.received.get()
+                        if data is None:
+                            raise NoRouter
                         try:
                             return read(data)
                         except OtherProtocol:
@@ -175,18 +188,23 @@ class PortMapper:
         self._external_port = 0
         self._granted = self._checked = 0.0
         """Times of the last grant and of the last check of the epoch."""
+        self._granted_by: Router | None = None
         self._failures = 0
         self._task: asyncio.Task[None] | None = None
         self._due = 0.0
         """Time of the next request, on the event loop's clock."""
         self.mapping: Mapping | None = None
         """The current mapping, if any."""
+        self.error: str | None = None
+        """Why the last request failed."""
 
     def start(
-        self, wanted: Callable[[], bool], warning: str = "The router does not let other nodes in"
+        self,
+        wanted: Callable[[], bool],
+        warning: str | None = "The router does not let other nodes in",
     ) -> None:
         """Request the mapping and renew it before it expires, for as long as `wanted()` is true.
-        A failure is logged with `warning`."""
+        A new kind of failure is logged with `warning`, if that is given."""
         self._task = asyncio.create_task(self._renew_forever(wanted, warning))
 
     async def stop(self) -> None:
@@ -198,27 +216,39 @@ class PortMapper:
         async with self._lock:
             try:
                 mapping = await self._map(MAPPED_SECONDS)
-            except Unavailable:
+            except Unavailable as error:
+                self.error = error.message
                 self._set(None)
                 raise
             self._granted = self._checked = asyncio.get_running_loop().time()
-            self._due = self._granted + mapping.seconds / 2
-            self._failures = 0
+            renewal = UPNP_RENEWAL_SECONDS if mapping.protocol == UPNP else mapping.seconds / 2
+            self._due = self._granted + renewal
+            self._failures, self.error = 0, None
             self._set(mapping)
             return mapping
 
     async def close(self) -> None:
-        """Ask the router to delete the mapping, ignoring failures."""
+        """Ask the router to delete the mapping. A failure is only logged."""
         async with self._lock:
             if self.mapping is not None:
                 self._set(None)
-                with contextlib.suppress(Unavailable):
-                    await self._map(0)
+                try:
+                    await self._delete()
+                except Unavailable as error:
+                    log.warning("The port stays open until its mapping expires: %s", error.message)
+
+    async def _delete(self) -> None:
+        try:
+            await self._map(0)
+        except RouterRefused:
+            # miniupnpd 2.3.1 refuses to delete a PCP pinhole, but shortens it to two minutes.
+            await self._map(1)
 
     async def _map(self, seconds: int) -> Mapping:
         router, port = await asyncio.to_thread(self._router), self._port()
         if router is None or port is None:
             raise NoRouter("This network has no router that could be asked.")
+        self._granted_by = router
         try:
             return await router.map(port, seconds, self._external_port)
         except OSError as error:
@@ -232,32 +262,60 @@ class PortMapper:
             self._announce(None if mapping is None else mapping.address)
 
     async def _is_lost(self) -> bool:
-        """Return whether the router reports that it has lost the mapping. Asks it at most once in
-        EPOCH_SECONDS."""
+        """Return whether the network has changed, or the router reports that it has lost the
+        mapping. Checks at most once in EPOCH_SECONDS."""
         mapping, granted, loop = self.mapping, self._granted, asyncio.get_running_loop()
         if mapping is None or loop.time() - self._checked < EPOCH_SECONDS:
             return False
         self._checked = loop.time()
         router = await asyncio.to_thread(self._router)
-        if router is None:
-            return False
+        if router is None or router is not self._granted_by or mapping.protocol == UPNP:
+            return router not in (None, self._granted_by) and self.mapping is mapping
         try:
-            epoch = await router.epoch(mapping.is_pcp)
+            epoch = await router.epoch(mapping.protocol == PCP)
         except (Unavailable, OSError) as error:
             log.debug("the router does not report its epoch: %s", error)
             return False
         is_current = self.mapping is mapping
         return is_current and has_lost_mappings(mapping.epoch, epoch, loop.time() - granted)
 
-    async def _renew_forever(self, wanted: Callable[[], bool], warning: str) -> None:
+    async def _renew_forever(self, wanted: Callable[[], bool], warning: str | None) -> None:
         loop = asyncio.get_running_loop()
         while True:
             if wanted() and (loop.time() >= self._due or await self._is_lost()):
+                before = self.error
                 try:
                     await self.open()
                 except Unavailable as error:
-                    log.warning("%s: %s", warning, error.message)
+                    if warning is not None and error.message != before:
+                        log.warning("%s: %s", warning, error.message)
                     self._failures += 1
                     pause = backoff(self._failures, FIRST_RETRY_SECONDS, RETRY_SECONDS)
                     self._due = loop.time() + pause
             await asyncio.sleep(CHECK_SECONDS)
+
+
+class RouterPort:
+    """One port of the node on its router: a mapping for IPv4, and a pinhole for IPv6."""
+
+    def __init__(self, ipv4: PortMapper, ipv6: PortMapper) -> None:
+        self.ipv4, self.ipv6 = ipv4, ipv6
+
+    def start(self, wanted: Callable[[], bool]) -> None:
+        self.ipv4.start(wanted)
+        self.ipv6.start(wanted, warning=None)  # most networks have no IPv6 or no pinholes
+
+    async def stop(self) -> None:
+        await self.ipv4.stop()
+        await self.ipv6.stop()
+
+    async def open(self) -> None:
+        """Request both now. Raises Unavailable, with the reason for IPv4, if both fail."""
+        results = await asyncio.gather(self.ipv4.open(), self.ipv6.open(), return_exceptions=True)
+        is_open = any(isinstance(each, Mapping) for each in results)
+        for each in results:
+            if isinstance(each, BaseException) and not (is_open and isinstance(each, Unavailable)):
+                raise each
+
+    async def close(self) -> None:
+        await asyncio.gather(self.ipv4.close(), self.ipv6.close())

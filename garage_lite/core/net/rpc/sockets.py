@@ -118,6 +118,32 @@ def describe_socket_error(error: OSError) -> str:
     return plain.get(error.errno or 0) or error.strerror or str(error)
 
 
+def datagram_socket(remote: tuple[str, int], local: tuple[str, int] | None) -> socket.socket:
+    """Return a UDP socket that is connected to an IP address, which may have a scope. It sends
+    nothing. Raises OSError."""
+    found = socket.getaddrinfo(*remote, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)
+    family, kind, protocol, _, place = found[0]
+    sock = socket.socket(family, kind, protocol)
+    try:
+        if local is not None:
+            sock.bind(local)
+        sock.connect(place)
+        sock.setblocking(False)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def source_address(host: str) -> str | None:
+    """Return this machine's address on its route to an IP address, if it has a route."""
+    try:
+        with datagram_socket((host, 9), None) as sock:
+            return str(sock.getsockname()[0])
+    except OSError:
+        return None
+
+
 class MulticastSocket:
     """A socket that sends to and receives from a multicast group on several interfaces."""
 

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.errors import BadContent, Unavailable
 from garage_lite.core.wire.address import TcpAddress
 
+PCP, NAT_PMP, UPNP = "PCP", "NAT-PMP", "UPnP"
 ROUTER_PORT: Final = 5351
 NONCE_BYTES: Final = 12
 RESPONSE_BYTES_MAX: Final = 1100
@@ -62,7 +63,7 @@ class Mapping(NamedTuple):
     seconds: int
     epoch: int = 0
     """Seconds since the router last lost its mappings, at the time of its response."""
-    is_pcp: bool = True
+    protocol: str = PCP
 
     @property
     def address(self) -> TcpAddress | None:
@@ -124,7 +125,8 @@ def pcp_request(own_host: str, port: int, seconds: int, nonce: bytes, external: 
     """Return a request to map `port`, preferably to the port `external` or else to the same
     number. 0 seconds deletes the mapping."""
     head = _PCP_HEAD.pack(2, _PCP_MAP, 0, seconds, _v6(own_host))
-    return head + _PCP_MAPPING.pack(nonce, _TCP, port, external or port, _v6("0.0.0.0"))
+    any_host = _v6("::" if ":" in own_host else "0.0.0.0")
+    return head + _PCP_MAPPING.pack(nonce, _TCP, port, external or port, any_host)
 
 
 def read_pcp(response: bytes, port: int, nonce: bytes) -> Mapping:
@@ -171,7 +173,7 @@ def read_pmp(response: bytes, port: int) -> Mapping:
     epoch, inner, outer, seconds = struct.unpack_from("!IHHI", response, 4)
     if inner != port:
         raise BadContent("the router answers somebody else")
-    return Mapping(None, outer, seconds, epoch, is_pcp=False)
+    return Mapping(None, outer, seconds, epoch, NAT_PMP)
 
 
 def _pmp_result(response: bytes, operation: int, size: int) -> int:
@@ -205,3 +207,17 @@ def gateway_of(route_table: str) -> str | None:
             except ValueError:
                 continue
     return min(found)[1] if found else None
+
+
+def ipv6_gateway_of(route_table: str) -> tuple[str, str] | None:
+    """Return the gateway and the interface of the default route with the lowest metric in
+    /proc/net/ipv6_route."""
+    found = []
+    for fields in map(str.split, route_table.splitlines()):
+        if len(fields) == 10 and fields[1] == "00" and fields[4].strip("0"):
+            try:
+                address = IPv6Address(bytes.fromhex(fields[4]))
+                found.append((int(fields[5], 16), str(address), fields[9]))
+            except ValueError:
+                continue
+    return min(found)[1:] if found else None

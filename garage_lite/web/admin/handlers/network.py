@@ -6,12 +6,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.core.net.lan.port_mapping import PortMapper
+from garage_lite.core.errors import Unavailable
+from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.reachability import assess_reachability
+from garage_lite.core.wire.discovery.reachability import assess_reachability, is_public
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
@@ -27,19 +28,21 @@ async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
     """
     is_open = fields.flag("open")
     fields.end()
-    keeper, me = context.port_mapper, context.facts.node.hex()
+    keeper, me = context.router_port, context.facts.node.hex()
     if keeper is None:
         raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
     if is_open:
         await keeper.open()
-    else:
-        await keeper.close()
 
     def changed(before: Any) -> list[str]:
         others = [node for node in before or [] if node != me]
         return [*others, me] if is_open else others
 
-    await context.settings.change(PORTS, changed)
+    try:
+        await context.settings.change(PORTS, changed)
+    finally:
+        if not is_open:  # after the change, so that no renewal opens it again
+            await keeper.close()
     return router_json(keeper)
 
 
@@ -47,12 +50,20 @@ def is_port_mapping_enabled(context: AdminContext) -> bool:
     return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
 
 
-def router_json(keeper: PortMapper | None) -> dict[str, Any] | None:
-    """Return the router's current port mapping, or None if there is none."""
-    mapping = None if keeper is None else keeper.mapping
-    if mapping is None:
+def router_json(port: RouterPort | None) -> dict[str, Any] | None:
+    """Return the router's port mapping, or else its IPv6 pinhole, or None if it has neither."""
+    if port is None or (mapping := port.ipv4.mapping or port.ipv6.mapping) is None:
         return None
-    return {"host": mapping.host, "port": mapping.port, "seconds": mapping.seconds}
+    pinhole, error = port.ipv6.mapping, port.ipv4.error
+    return {
+        "host": mapping.host,
+        "port": mapping.port,
+        "seconds": mapping.seconds,
+        "protocol": mapping.protocol,
+        "isPublic": is_public(mapping.host or ""),
+        "pinhole": str(pinhole.address) if pinhole and pinhole.address else None,
+        "ipv4Error": None if error is None else as_admin_error(Unavailable(error)).as_json(),
+    }
 
 
 @reads("CheckReachability", post=Body.NONE, refresh=False)
@@ -62,7 +73,7 @@ async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
     responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)
-    mapping = None if context.port_mapper is None else context.port_mapper.mapping
+    mapping = None if context.router_port is None else context.router_port.ipv4.mapping
     outside = None if mapping is None else mapping.host
     found = assess_reachability([address.host for address in addresses], responses, outside)
     return {
@@ -70,7 +81,7 @@ async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
         "advice": [advice.value for advice in found.advice],
         "publicHost": found.public_host,
         "port": port,
-        "routerPort": router_json(context.port_mapper),
+        "routerPort": router_json(context.router_port),
         "tried": [
             {
                 "by": response.peer,

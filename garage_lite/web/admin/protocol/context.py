@@ -16,7 +16,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
 from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.lan.port_mapping import PortMapper
+from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, VolumeState
@@ -175,7 +175,7 @@ class AdminContext:
     """The peers and their state, or None if the node does not listen for peers."""
     metrics_text: Callable[[], str] | None = None
     """Renders the response of /metrics, or None if metrics are not served."""
-    port_mapper: PortMapper | None = None
+    router_port: RouterPort | None = None
     """Maintains the port mapping on the router, or None if the node has no port of its own."""
     metadata_volume: Callable[[], VolumeState] = VolumeState
     """Returns the state of the metadata file system. May block, and raises OSError."""

@@ -8,7 +8,7 @@ import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
 import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
-import { dateTime, t } from "../../texts.js";
+import { dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Nearby, SecondNodeWarning } from "./nearby.js";
 
@@ -44,6 +44,15 @@ export function Invitations() {
     ${checking && html`<${ReachabilityDialog} close=${() => setChecking(false)} />`}`;
 }
 
+/** Keep a port from being formatted like a quantity, as in "3,901". */
+const portAsText = (values) => ({ ...values, port: String(values.port ?? "?") });
+
+const RouterPort = ({ port }) => html`
+  ${port.ipv4Error ? html`<${Notice} kind="warn">${t("network.no_ipv4", { reason: serverText(port.ipv4Error.message, port.ipv4Error) })}<//>`
+    : port.isPublic ? html`<p>${t("network.port_open", portAsText(port))}</p>`
+    : html`<${Notice} kind="warn">${t("network.port_private", { ...portAsText(port), host: port.host ?? "?" })}<//>`}
+  ${port.pinhole && html`<p>${t("network.pinhole", port)}</p>`}`;
+
 function ReachabilityDialog({ close }) {
   const { data, error, reload } = useQuery(() => change("CheckReachability"), []);
   const [refusal, setRefusal] = useState(null);
@@ -59,16 +68,17 @@ function ReachabilityDialog({ close }) {
     await reload();
   };
   // A node that is alone, or has only local peers, needs the port before it invites one elsewhere.
-  const mayOpen = data && !data.routerPort && data.verdict !== "reachable" && !data.advice.includes("shared_address");
+  const mayOpen = data && !data.routerPort && data.verdict !== "reachable" && (!data.advice.includes("shared_address") || data.advice.includes("allow_ipv6"));
   return html`
     <${Dialog} title=${t("reach.title")} close=${close}>
       <${ErrorNotice} error=${error} reload=${reload} />
-      ${data ? html`<${Notice} kind=${{ not_reachable: "warn", alone: "" }[data.verdict] ?? "good"}>${t(`reach.${data.verdict}`, data)}<//>
-        ${data.advice.length > 0 && html`<ul class="names">${data.advice.map((one) => html`<li key=${one}>${t(`reach.advice.${one}`, data)}</li>`)}</ul>`}`
+      ${data ? html`<${Notice} kind=${{ not_reachable: "warn", alone: "" }[data.verdict] ?? "good"}>${t(`reach.${data.verdict}`, portAsText(data))}<//>
+        ${data.advice.length > 0 && html`<ul class="names">${data.advice.map((one) => html`<li key=${one}>${t(`reach.advice.${one}`, portAsText(data))}</li>`)}</ul>`}`
         : !error && html`<${Spinner} />`}
-      ${data?.routerPort && html`<p>${t("network.port_open", data.routerPort)}</p>`}
+      ${data?.routerPort && html`<${RouterPort} port=${data.routerPort} />`}
       ${mayOpen && html`<p class="hint">${t("network.port_hint")}</p>`}
       <${ErrorNotice} error=${refusal} />
+      <p><a href="/manual/cluster/remote-access" target="_blank">${t("network.manual")}</a></p>
       <div class="actions">${mayOpen && html`<${AsyncButton} class="button primary" run=${setPort(true)}>${t("reach.open")}<//>`}
         ${data?.routerPort && html`<${AsyncButton} class="button" run=${setPort(false)}>${t("network.port_close")}<//>`}
         <button class="button" onClick=${close}>${t("close")}</button></div><//>`;
