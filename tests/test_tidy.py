@@ -108,6 +108,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "server.main",
         "systemd",
         "web.http.server",
+        "services.dynamic_dns.client",
         "services.certificates.probe",
     ),
     "ssl": (

@@ -27,6 +27,7 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
+from garage_lite.server.dynamic_dns import add_dynamic_dns
 from garage_lite.server.friends import add_friends
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.transfers import add_imports, lazy_mirrors
@@ -95,6 +96,7 @@ async def open_listeners(
     admin.services.add(BACKUPS, backups)
     admin.services.add(HTTPS, https)
     admin.services.add(MIRRORS, mirrors)
+    dynamic_dns = add_dynamic_dns(node, mesh, admin)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
@@ -134,6 +136,7 @@ async def open_listeners(
         if console_listeners.has_public_port:
             await https.get()
         await stop.enter_async_context(imports)
+        await stop.enter_async_context(dynamic_dns)
         if admin.router_port is not None:
             admin.router_port.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.router_port.stop)

@@ -12,6 +12,7 @@ _MODULES: Final = (
     "services.backup.file_operations",
     "services.backup.operations",
     "services.certificates.operations",
+    "services.dynamic_dns.operations",
     "services.friends.operations",
     "services.notifications.rules",
     "services.notifications.targets",

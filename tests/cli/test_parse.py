@@ -16,6 +16,8 @@ from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionReques
 GRAMMAR = """
 server status health stats convert-db json-api completions admin-api-schema repair offline-repair
 node id/connect/invite/invitations/revoke/join/reachable/admit/remove/limit
+node open-port/close-port
+dynamic-dns set/status/remove
 recovery-kit create/restore
 cluster-key list/rotate/import/give-up
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes

@@ -88,6 +88,7 @@ def test_what_a_fuzzer_sends_gets_no_5xx(run: Run, node: NodeProcess, url: str) 
         *("--exclude-path", "/health", "--no-color"),
         *("--exclude-path", "/v2/SetRouterPort"),  # it would contact the network's real router
         *("--exclude-path", "/v2/SetRouterWebPorts"),
+        *("--exclude-path", "/v2/SetDynamicDns"),  # it would contact a real provider
         *("--exclude-path", "/v2/CheckDomain"),  # it would look up random names and connect to them
     )
     assert "Traceback" not in node.log.read_text()

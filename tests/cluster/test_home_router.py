@@ -87,6 +87,18 @@ def two_homes(tmp_path, monkeypatch, protocols, *, ipv6=False):
             friend.kill()
 
 
+def router_address(machine):
+    """Return the address that the dynamic DNS job of a node on `machine` gets from its router."""
+    code = """
+import asyncio, os
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.net.lan.routers import Routers
+router = Routers(LocalFiles(), bytes(64), os.environ["PATH"]).ipv4()
+print(asyncio.run(router.find_external_address()))
+"""
+    return subprocess.check_output([*machine.prefix, sys.executable, "-c", code], text=True).strip()
+
+
 def invite(box):
     return box.asked("InviteClusterNode", {})
 
@@ -135,6 +147,8 @@ def test_upnp_with_a_taken_port_a_restart_and_a_private_address(tmp_path, monkey
         places.router.start(UPNP_ONLY)
         assert f"port {spare} of {OUTSIDE}" in box.cli("node", "open-port")
         assert is_let_in(places.friend, spare)
+
+        assert router_address(places.box) == OUTSIDE
 
         places.router.use_address("100.64.0.7")
         places.router.start(UPNP_ONLY)

@@ -56,10 +56,12 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         page.get_by_label("Invitation", exact=True).fill(invitation[:-2] + "00")
         page.get_by_role("button", name="Next").click()
         expect(page.get_by_role("alert")).to_contain_text("has a typo")
+        expect(page.get_by_text("sees all access keys")).to_be_visible()
         picture(page, "join-wrong")
         page.get_by_label("Invitation", exact=True).fill(invitation)
         page.get_by_role("button", name="Next").click()
         expect(page.get_by_text("Locations in this cluster: home.")).to_be_visible()
+        expect(page.get_by_text("has only local addresses")).to_be_visible()
         page.get_by_label("Location", exact=True).fill("parents")
         expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
         form = page.locator("form.card")

@@ -20,6 +20,7 @@ from garage_lite.cli.grammar import (
     bucket,
     cluster_key,
     domain,
+    dynamic_dns,
     friend,
     imports,
     key,
@@ -59,7 +60,7 @@ GLOBAL_OPTIONS: Final = (
 
 _GROUPS: Final = (
     *(service, node, recovery_kit, cluster_key, backup, friend, worker, block, loss, meta, tools),
-    *(layout, bucket, key, admin_token, notification, imports, mirror, domain, repair),
+    *(layout, bucket, key, admin_token, notification, imports, mirror, domain, dynamic_dns, repair),
 )
 """In the order of the help text."""
 

@@ -13,6 +13,7 @@ admin_token    the `admin-token` commands
 access         a bucket's policy, public access block and object ACLs
 blocks         the `block` commands
 domain         the `domain` commands
+dynamic_dns    the `dynamic-dns` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
 versions       `bucket versioning` and `bucket empty`

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
-from garage_lite.cli.shell.inputs import read_file
+from garage_lite.cli.shell.inputs import parse_switch, read_text
 from garage_lite.cli.shell.tables import Row, or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error
-from garage_lite.core.text.normalize import decode_or_guess, printable, trim, unquote
-
-_FILE_BYTES_MAX: Final = 60_000
-_SWITCH: Final = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
+from garage_lite.core.text.normalize import printable, trim, unquote
 
 
 async def status(context: Context, api: Api) -> int:
@@ -29,30 +26,19 @@ async def set_domain(context: Context, api: Api) -> int:
         "acceptTerms": values["accept_terms"] or None,
         "dnsProvider": values["dns"],
         "dnsResolver": values["dns_resolver"],
-        "dnsPropagationCheck": _switch("--dns-propagation-check", values["dns_propagation_check"]),
-        "publicConsole": _switch("--public-console", values["public_console"]),
+        "dnsPropagationCheck": parse_switch(
+            "--dns-propagation-check", values["dns_propagation_check"]
+        ),
+        "publicConsole": parse_switch("--public-console", values["public_console"]),
         "directoryUrl": values["acme_directory"],
     }
     if values["http"] or values["dns"] is not None:
         request["challenge"] = "http-01" if values["http"] else "dns-01"
     if values["dns_credentials"] is not None:
-        request["dnsCredentials"] = parse_credentials(_read(values["dns_credentials"]))
+        request["dnsCredentials"] = parse_credentials(read_text(values["dns_credentials"]))
     if values["acme_ca"] is not None:
-        request["caCertificate"] = _read(values["acme_ca"])
+        request["caCertificate"] = read_text(values["acme_ca"])
     return await _finish(context, api, await api.call("SetHttpsSettings", request, named=False))
-
-
-def _switch(option: str, text: str | None) -> bool | None:
-    if text is not None and text.lower() not in _SWITCH:
-        raise CommandFailed(f"{option} must be on or off.")
-    return None if text is None else _SWITCH[text.lower()]
-
-
-def _read(path: str) -> str:
-    content = read_file(path, _FILE_BYTES_MAX + 1, stdin=True)
-    if len(content) > _FILE_BYTES_MAX:
-        raise CommandFailed(f"{path} is larger than {_FILE_BYTES_MAX} bytes.")
-    return decode_or_guess(content)[0]
 
 
 def parse_credentials(text: str) -> dict[str, str]:

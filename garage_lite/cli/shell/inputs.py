@@ -7,10 +7,13 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from garage_lite.cli.shell.context import CommandFailed
+from garage_lite.core.text.normalize import decode_or_guess
 
 T = TypeVar("T")
 
 _CERTIFICATE_BYTES_MAX: Final = 64 * 1024
+_TEXT_BYTES_MAX: Final = 60_000
+_SWITCH: Final = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
 
 
 def parsed(parse: Callable[[str], T], text: str, prefix: str = "", suffix: str = "") -> T:
@@ -31,6 +34,20 @@ def read_file(path: str, size: int, failure: str = "Can't read", *, stdin: bool 
             return file.read(size)
     except OSError as error:
         raise CommandFailed(f"{failure} {path}: {error.strerror}") from error
+
+
+def parse_switch(option: str, text: str | None) -> bool | None:
+    if text is not None and text.lower() not in _SWITCH:
+        raise CommandFailed(f"{option} must be on or off.")
+    return None if text is None else _SWITCH[text.lower()]
+
+
+def read_text(path: str) -> str:
+    """Return the text of a small file, or of standard input for `-`."""
+    content = read_file(path, _TEXT_BYTES_MAX + 1, stdin=True)
+    if len(content) > _TEXT_BYTES_MAX:
+        raise CommandFailed(f"{path} is larger than {_TEXT_BYTES_MAX} bytes.")
+    return decode_or_guess(content)[0]
 
 
 def read_certificate(path: str | None, prefix: str = "", failure: str = "Can't read") -> str | None:

@@ -66,6 +66,7 @@ class ConditionKind(Enum):
     BACKUP_PASSPHRASE_UNCONFIRMED = "backup_passphrase_unconfirmed"
     MIRROR_BEHIND = "mirror_behind"
     HTTPS_FAILED = "https_failed"
+    DYNAMIC_DNS_FAILED = "dynamic_dns_failed"
     NOTIFICATIONS_LATE = "notifications_late"
     NOTIFICATIONS_DROPPED = "notifications_dropped"
     CLUSTER_KEY_UNSAVED = "cluster_key_unsaved"
@@ -267,6 +268,7 @@ class Observations:
     """The name of each certificate that has failed, or "" for the HTTPS port, with the reason."""
     mirrors_behind: tuple[tuple[str, str], ...] = ()
     """The name of each mirror that is behind, and the reason."""
+    dynamic_dns_error: str | None = None
     notification_lags: tuple[tuple[str, int], ...] = ()
     """Each target that has queued events, and the age of its oldest one in seconds."""
     dropped_notifications: int = 0
@@ -379,6 +381,9 @@ def _local_conditions(
         names, reasons = zip(*observed.mirrors_behind, strict=True)
         detail = {**name, "targets": ", ".join(names), "reason": reasons[0][:300]}
         yield HealthCondition(ConditionKind.MIRROR_BEHIND, me, detail)
+    if observed.dynamic_dns_error is not None:
+        detail = {**name, "reason": observed.dynamic_dns_error}
+        yield HealthCondition(ConditionKind.DYNAMIC_DNS_FAILED, me, detail)
     yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:
         yield HealthCondition(

@@ -74,7 +74,7 @@ async def post_body(
     except TimeoutError as error:
         raise NotSent(f"{_host(url)} did not respond in time.") from error
     except (aiohttp.ClientError, ValueError) as error:
-        raise NotSent(f"{_host(url)} can't be reached: {_describe_error(error)}.") from error
+        raise NotSent(f"{_host(url)} can't be reached: {describe_error(error)}.") from error
     if not 200 <= status < 300:
         failure = NotSent if status >= 500 or status in _TEMPORARY_STATUSES else MessageRejected
         raise failure(f"{_host(url)} responded with HTTP status {status}.")
@@ -90,7 +90,7 @@ def _body(webhook: Webhook, message: AlertMessage) -> bytes:
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 
-def _describe_error(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Describe a connection error for the node's owner."""
     match error:
         case aiohttp.ClientConnectorDNSError():

@@ -46,6 +46,7 @@ NEED_A_REAL_NODE = (
     "services.friends",
     "services.backup",
     "services.certificates",
+    "services.dynamic_dns",
     "services.transfer",
     "web.admin.handlers.bucket_restore",
     "web.admin.handlers.network",

@@ -101,6 +101,7 @@ async def observe(context: AdminContext) -> Observations:
         backups=() if context.backups is None else context.backups.observations(),
         https_errors=() if context.domain is None else context.domain.problems(),
         mirrors_behind=tuple(context.mirrors_behind()),
+        dynamic_dns_error=context.dynamic_dns_problem(),
         notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
         dropped_notifications=dropped,
         unsaved_keys=tuple(key.record.id for key in keys if key.is_only_copy),

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -147,6 +147,15 @@ class MirrorStates(Protocol):
     def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]: ...
 
 
+class DynamicDnsHealth(Protocol):
+    """What the health check uses of `services/dynamic_dns/service.py`."""
+
+    def problem(self) -> str | None: ...
+
+
+DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
+
+
 @dataclass(frozen=True, slots=True)
 class AdminContext:
     """The store's services, the node and its cluster."""
@@ -203,6 +212,11 @@ class AdminContext:
         if self.mirrors and self.mirrors.error:
             return [("*", self.mirrors.error)]
         return self.mirrors.loaded.behind() if self.mirrors and self.mirrors.loaded else []
+
+    def dynamic_dns_problem(self) -> str | None:
+        if (service := self.services.find(DYNAMIC_DNS_HEALTH)) is None:
+            return None
+        return service.error if service.loaded is None else service.loaded.problem()
 
     def require_mesh(self) -> Mesh:
         if self.mesh is None:

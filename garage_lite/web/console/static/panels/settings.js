@@ -14,6 +14,7 @@ import { Backup } from "./settings/backup/card.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
 import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
+import { DynamicDns } from "./settings/dynamic-dns.js";
 import { Friends } from "./settings/friends.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
@@ -27,7 +28,7 @@ const THEMES = ["", "light", "dark"];
 export const Panel = ({ parts, query }) => parts[0] === "domain" ? html`<${DomainScreen} />`
   : parts[0] === "backup" ? html`<${BackupBrowser} query=${query} />` : html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Backup} /><${Friends} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Friends} /><${Kit} /><${DomainCard} /><${ClusterKey} /><${NewBuckets} /><${Alerts} /><${NotificationTargets} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Maintenance} /><${Addresses} /><${DynamicDns} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");
