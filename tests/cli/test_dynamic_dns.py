@@ -4,6 +4,7 @@ import pytest
 
 from tests.process import NodeProcess
 from tests.services.dynamic_dns.provider import SECRET, SEEN, running_provider
+from tests.web.admin.checked_calls import CHECKER, of
 
 
 def test_a_name_reaches_invitations_survives_a_restart_and_raises_an_alert(tmp_path):
@@ -25,7 +26,9 @@ def test_a_name_reaches_invitations_survives_a_restart_and_raises_an_alert(tmp_p
             assert made["addresses"][-1].startswith("attic.example.org:")
             assert made["addressScope"] == "public" and len(provider.updates) == 1
 
-            node.asked("SetDynamicDns", {"secret": "an old s3cr3t"})
+            status = node.asked("SetDynamicDns", {"secret": "an old s3cr3t"})
+            described = of("SetDynamicDns")["responses"]["200"]["content"]["application/json"]
+            assert CHECKER.faults(status, described["schema"]) == []
             with pytest.raises(AssertionError, match="refuses the user name or the password"):
                 node.cli("dynamic-dns", "set")
             troubles = node.asked("ListClusterTroubles")["troubles"]

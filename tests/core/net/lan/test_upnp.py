@@ -15,6 +15,7 @@ from garage_lite.core.wire.discovery.port_mapping import RouterRefused, ipv6_gat
 from garage_lite.web.admin.handlers.network import router_json
 from tests.core.net.lan.gateway import Gateway, router_of
 from tests.waiting import until_async
+from tests.web.admin.checked_calls import CHECKER
 
 URL = "http://127.0.0.1:5000/root.xml"
 FOUND = f" desc: {URL}\n st: urn:schemas-upnp-org:device:InternetGatewayDevice:1"
@@ -129,6 +130,7 @@ async def test_a_pinhole_alone_opens_the_port():
         await port.open()
     shown = router_json(port)
     assert shown["pinhole"] and "no router" in shown["ipv4Error"]["message"]
+    assert CHECKER.faults(shown, {"$ref": "#/components/schemas/RouterPort"}) == []
 
 
 async def test_a_missing_upnpc_is_named(tmp_path):
