@@ -84,6 +84,10 @@ class Repository(Protocol):
     async def commit(self, root: Root) -> None: ...
 
 
+class PieceDamaged(BackupDamaged):
+    """A piece is missing or damaged."""
+
+
 class Parts(NamedTuple):
     """The value of `Generation.format1`."""
 
@@ -160,7 +164,7 @@ async def _read_piece(repository: Repository, path: str, name: bytes) -> tuple[S
     try:
         return await repository.run(_decode_piece, name, data or b"")
     except BlockCorrupt:
-        raise BackupDamaged(f"{path} is {'missing' if data is None else 'damaged'}") from None
+        raise PieceDamaged(f"{path} is {'missing' if data is None else 'damaged'}") from None
 
 
 async def read_block(repository: Repository, block: bytes) -> StoredBlock:
