@@ -126,9 +126,12 @@ class FileRestoreJob(BucketJob):
                     await self._restore_all(source)
             except ExportFailed as error:
                 raise BackupFailed(str(error)) from error
+        if request.is_one_key and not self.report.examined:
+            raise InvalidArgument(f"This generation has no object with the key {request.prefix}.")
         if request.prefix and not self.report.examined:
-            what = "the key" if request.is_one_key else "a key that starts with"
-            raise InvalidArgument(f"This generation has no object with {what} {request.prefix}.")
+            raise InvalidArgument(
+                f"This generation has no object with a key that starts with {request.prefix}."
+            )
 
     async def _restore_all(self, source: BackupExportSource) -> None:
         waiting: deque[Entry] = deque()

@@ -178,11 +178,13 @@ async def _missing_files(repository: Repository, generation: Generation) -> Dama
 
 
 def _unusable(repository: Repository, cause: str) -> BackupFailed:
-    others = " Choose another generation with --to." * (len(repository.root.generations) > 1)
-    return BackupFailed(
-        f"The backup in {repository.location.address} can't be restored: {cause}. Nothing was"
-        f" changed.{others}"
-    )
+    address = repository.location.address
+    if len(repository.root.generations) > 1:
+        return BackupFailed(
+            f"The backup in {address} can't be restored: {cause}. Nothing was changed. Choose"
+            " another generation with --to."
+        )
+    return BackupFailed(f"The backup in {address} can't be restored: {cause}. Nothing was changed.")
 
 
 def _interrupted(error: OSError | GarageLiteError, has_begun: bool) -> BackupFailed:
