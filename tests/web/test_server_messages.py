@@ -27,6 +27,16 @@ FEATURE_NEEDED = (
     " first: {}"
 )
 LOCKED = "Access Denied because the version is protected by Object Lock in {} mode until {}"
+NOT_RESTORABLE = "The backup in {} can't be restored: {}. Nothing was changed.{}"
+NOT_OURS = (
+    "{} holds a backup of this node's data under its earlier id ({}; it is now {}), because its"
+    " file node_key was lost or replaced. To keep the new id, choose {}. To get the old one back,"
+    " restore this backup with --into DIR, stop the node, and copy node_key and node_key.pub from"
+    " DIR/meta to its metadata directory",
+    "{} holds a backup from before this node lost its metadata, and a new backup would replace it."
+    " Restore it, or choose {}",
+    "{} holds the backup of another node ({}; this is {}). Choose {}",
+)
 COMPOSED = (
     (LOCKED, "governance"),
     (LOCKED, "compliance"),
@@ -36,6 +46,16 @@ COMPOSED = (
     ("The key {} has no preset{} on this bucket", "{}", ""),
     ("The key {} has no preset{} on this bucket", "{}", " for {}"),
     ("'{} must be a positive integer", "{}' for {} action"),
+    *(
+        (message, *["{}"] * (message.count("{}") - 1), "a new or empty folder")
+        for message in NOT_OURS
+    ),
+    ("Incomplete object: {}{}", "{}", ""),
+    ("The {} is incomplete. {}. Nothing was changed", "newest backup"),
+    (NOT_RESTORABLE, "{}", "{}", " Choose another generation with --to"),
+    (NOT_RESTORABLE, "{}", "{}", ""),
+    ("This generation has no object with {} {}", "the key"),
+    ("This generation has no object with {} {}", "a key that starts with"),
     ("{} ({})", "access keys"),
     ("{} ({})", "permissions of keys"),
     ("node {} ({})", "{}", "it does not respond"),
@@ -92,7 +112,7 @@ def test_every_entry_is_a_message_in_the_source():
     known.add(f"{PERMISSIONS}{{}}")
     for outer, *values in COMPOSED:
         assert outer in known
-        known.add(outer.format(*values, *["{}"] * outer.count("{}")))
+        known.add(outer.format(*values, *["{}"] * outer.count("{}")).removesuffix("."))
     assert [english for english in catalog("fr") if english not in known] == []
 
 

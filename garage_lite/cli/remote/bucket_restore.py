@@ -229,5 +229,5 @@ def check_outcome(job: Job, noun: str, verb: str) -> None:
     if job["state"] != "finished":
         reason = job["error"] or "It was canceled."
         raise CommandFailed(f"The job did not finish. {reason}")
-    if job["failed"] and not job["preview"]:
+    if job["failed"] and not job.get("preview"):
         raise CommandFailed(f"{format_count(job['failed'], noun)} could not be {verb}.")

@@ -50,11 +50,13 @@ def shown_time(generation: Generation) -> str:
 
 
 def format_utc(at_ms: int) -> str:
-
+    """The text is exact, so that it selects its generation if it is passed to --to."""
     try:
-        return f"{datetime.datetime.fromtimestamp(at_ms // 1000, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
+        moment = datetime.datetime.fromtimestamp(at_ms // 1000, datetime.UTC)
     except (ValueError, OverflowError, OSError):
         return f"{at_ms} ms after 1970"
+    fraction = f".{at_ms % 1000:03}" if at_ms % 1000 else ""
+    return f"{moment:%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
 def choose(

@@ -13,7 +13,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.services.backup import format1, roots
-from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend
+from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import paced
 from garage_lite.services.backup.host import Host, InThread, threads
@@ -86,6 +86,8 @@ class _Destination:
         if found is None:
             if self.folder is not None and not await self.folder.exists():
                 raise NoBackup(f"{address} does not exist. Is its disk mounted?")
+            if self.folder is not None and await _has_packs(self.backend):
+                raise roots_lost(address)
             raise NoBackup(f"{address} is not a Garage Lite backup: it has no file {ROOT}.")
         if not found.current:
             raise roots.both_damaged(address)
@@ -316,15 +318,18 @@ async def _accepted_root(
     return found
 
 
-async def _check_no_packs(backend: Backend) -> None:
-    """A new backup has new keys, and would remove the packs of an earlier one as damaged."""
+async def _has_packs(backend: Backend) -> bool:
     batches = backend.files(PACKS)
     try:
-        has_packs = bool(await anext(batches, None))
+        return bool(await anext(batches, None))
     finally:
         if close := getattr(batches, "aclose", None):
             await close()
-    if has_packs:
+
+
+async def _check_no_packs(backend: Backend) -> None:
+    """A new backup has new keys, and would remove the packs of an earlier one as damaged."""
+    if await _has_packs(backend):
         raise BackupFailed(
             f"{backend.address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY}"
             " are missing, and nothing can be read without them. Get them back if you can, or pass"

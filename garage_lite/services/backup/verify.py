@@ -159,10 +159,15 @@ def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str
             if is_repair_due
             else "No run can repair these, because the node no longer has their data."
         )
+        others = (
+            "The newest generation is damaged too."
+            if is_repair_due
+            else "All other generations are not affected."
+        )
         lines.append(
             f"{repair} If you have a copy of the backup, put its missing files back. Otherwise they"
             " stay listed until the retention policy removes them; keeping fewer generations does"
-            " that sooner. All other generations are not affected."
+            f" that sooner. {others}"
         )
     return lines
 

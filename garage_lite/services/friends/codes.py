@@ -12,8 +12,6 @@ that presents an invitation becomes the friend. A recovery code holds the seed o
 from __future__ import annotations
 
 import hashlib
-import re
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -21,7 +19,6 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.reachability import is_public
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import pack_payload, unpack_payload
 from garage_lite.core.wire.pairing import invitation as join_string
@@ -31,7 +28,6 @@ SECRET_BYTES: Final = 16
 _INVITATION, _RECOVERY = "GLF", "GLR"
 _GROUP_CHARS: Final = 6
 _LIKELY_CHARS_MIN: Final = 30
-_PUBLIC_NAME: Final = re.compile(r"(?i).+\.(?!(?:local|lan|home|internal|arpa)$)[a-z][a-z0-9-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,11 +70,6 @@ class RecoveryCode:
 
 def network_key(secret: bytes) -> bytes:
     return hashlib.blake2b(secret, digest_size=32, person=b"garage-lite frnd").digest()
-
-
-def are_local(addresses: Sequence[TcpAddress]) -> bool:
-    """Return whether none of the addresses can be reached from the Internet."""
-    return not any(is_public(each.host) or _PUBLIC_NAME.fullmatch(each.host) for each in addresses)
 
 
 def looks_like_code(text: str) -> bool:

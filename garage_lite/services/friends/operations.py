@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
@@ -45,7 +46,6 @@ async def invite(context: AdminContext, fields: AdminFields) -> Any:
     if not 0 < seconds <= _INVITATION_SECONDS_MAX:
         raise bad_request(coded("friend.expiry", "A code can last from 1 second to 30 days."))
     friends = await _friends(context)
-    from garage_lite.services.friends.codes import are_local
     from garage_lite.services.friends.record import normal_name
 
     name = normal_name(text)

@@ -21,6 +21,7 @@ from garage_lite.core.tasks import TaskSet, cancel_and_wait
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX
 from garage_lite.node import Node
@@ -33,7 +34,6 @@ from garage_lite.services.friends.codes import (
     SECRET_BYTES,
     Invitation,
     RecoveryCode,
-    are_local,
     network_key,
 )
 from garage_lite.services.friends.link import FriendLink, Links, LinkSet, NotKnown, dial

@@ -5,6 +5,8 @@ import re
 
 import pytest
 
+from garage_lite.cli.remote.bucket_restore import check_outcome
+from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job import JobState
@@ -146,6 +148,11 @@ async def test_a_listing_shows_what_the_node_listed(page_entries, monkeypatch):
         assert await listed(b"") == [b"a", b"a.txt", b"a/", b"a0", b"n\0/", b"z"]
         assert await listed(b"a/") == [b"a/", b"a/1", b"a/b/"]
         assert await listed(b"gone/") == []
+
+
+def test_the_command_fails_with_a_message_if_an_object_is_not_restored():
+    with pytest.raises(CommandFailed, match="1 object could not be restored"):
+        check_outcome({"state": "finished", "failed": 1}, "object", "restored")
 
 
 @pytest.mark.tier("slow")

@@ -42,6 +42,14 @@ _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR})
 
 
+def roots_lost(address: str) -> BackupFailed:
+    return BackupFailed(
+        f"{address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY} are missing,"
+        " and nothing can be read without them. Get them back if you can, or choose a new or empty"
+        " folder."
+    )
+
+
 class FolderBackend:
     is_offsite = False
 
@@ -243,6 +251,8 @@ class FolderBackend:
         """Raise BackupFailed unless a new backup may begin in this folder, which has no root."""
 
         def prepare() -> None:
+            if self._files.exists(self._path(PACKS)):
+                raise roots_lost(self.address)
             if foreign := [name for name in self._names("") if not name.startswith(_IGNORED)]:
                 raise BackupFailed(
                     f"{self.address} is not a Garage Lite backup and is not empty (it holds"

@@ -136,6 +136,7 @@ class S3Backend:
             try:
                 headers = await self._client.probe(self._bucket, self._prefix)
             except errors.BucketMissing as missing:
+                self._refuse_own_server(claimant, missing.host_id)
                 if not create:
                     raise
                 try:
@@ -144,8 +145,11 @@ class S3Backend:
                     message = f"{missing.message} This key may not create it: {denied.message}"
                     raise errors.BucketMissing(message) from denied
                 headers = await self._client.probe(self._bucket, self._prefix)
+        self._refuse_own_server(claimant, headers.get("x-amz-id-2", ""))
+
+    def _refuse_own_server(self, claimant: Claimant, host_id: str) -> None:
         nodes = {node[:16] for node in (claimant.owner.node, *claimant.members)}
-        if headers.get("x-amz-id-2") in nodes:
+        if host_id in nodes:
             raise BackupFailed(
                 f"{self.address} is served by this node or its cluster, so a backup there would be"
                 " lost with it. Choose another server."

@@ -279,7 +279,7 @@ class Connection:
         skew_ms = 0 if theirs_ms is None else abs(theirs_ms - self._clock.now_ms())
         retry_after = headers.get("retry-after", "")
         message = (fields or {}).get("Message", "")
-        return errors.error_of_response(
+        error = errors.error_of_response(
             self._host,
             status,
             (fields or {}).get("Code", ""),
@@ -287,6 +287,8 @@ class Connection:
             skewed=skew_ms > SKEW_MS_MAX,
             retry_after_s=int(retry_after) if re.fullmatch("[0-9]{1,6}", retry_after) else 0,
         )
+        error.host_id = headers.get("x-amz-id-2", "")
+        return error
 
 
 def connection_error(host: str, error: Exception) -> RemoteError:

@@ -35,6 +35,8 @@ class RemoteError(Unavailable):
         self.code = code
         """The S3 error code, if the response had one."""
         self.retry_after_s = retry_after_s
+        self.host_id = ""
+        """The response's x-amz-id-2, with which a Garage Lite node names itself."""
 
 
 class Unreachable(RemoteError):

@@ -10,6 +10,7 @@ from garage_lite.services.backup.generations import (
     UNREADABLE_RUNS_MAX,
     DataMissing,
     choose,
+    format_utc,
     prune_repository,
     set_retention,
 )
@@ -142,6 +143,19 @@ async def test_damage_is_named_spares_other_generations_and_is_repaired(harm, lo
     found = await verified(host, location)
     assert (found.damage.named, found.advice, found.is_noted) == ([], [], False)
     assert await read_back(host, location) == [{block(2)}, {block(2)}, {block(1)}]
+
+
+@simulated
+async def test_shared_damage_is_not_said_to_spare_the_newest_generation():
+    host = SimHost()
+    await back_up(host, blocks(1))
+    await back_up(host, blocks(1))
+    host.files.rot(await path_holding(host, name_of(block(1))), 100)
+    assert (await verified(host)).advice[-1].endswith("The newest generation is damaged too.")
+
+
+def test_a_time_in_a_message_is_exact():
+    assert format_utc(86_400_007) == "1970-01-02T00:00:00.007Z"
 
 
 @simulated

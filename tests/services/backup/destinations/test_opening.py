@@ -280,3 +280,15 @@ async def test_a_real_folder_has_one_writer_or_many_readers(tmp_path):
         with pytest.raises(BackupFailed, match="in use"):
             await read_back(host, location)
         assert (await describe(host, location)).newest.summary.blocks == 2
+
+
+@simulated
+async def test_a_folder_that_lost_both_roots_is_named_as_such():
+    host = SimHost()
+    await back_up(host, blocks(1))
+    for name in (ROOT, ROOT_COPY):
+        host.files.remove(f"{FOLDER}/{name}")
+    with pytest.raises(BackupFailed, match="holds the data of a backup"):
+        await read_back(host)
+    with pytest.raises(BackupFailed, match="holds the data of a backup"):
+        await back_up(host, blocks(1))
