@@ -76,7 +76,7 @@ async def _at_friend(text: str, typed: str | None) -> tuple[Location, bool]:
     return location, found.earlier_ms is not None
 
 
-async def _described(places: list[FoundBackup]) -> list[FoundBackup]:
+async def described(places: list[FoundBackup]) -> list[FoundBackup]:
     """Return the newest generation in each folder."""
     return [
         each if each.problem else (await read_generations(each, Location(each.path)))[0]
@@ -89,7 +89,7 @@ def _folder(files: Files, path: str) -> FoundBackup:
     return FoundBackup(path, disk=disk, disk_name=model(files, disk))
 
 
-def _search(files: Files, root: str) -> list[FoundBackup]:
+def search(files: Files, root: str) -> list[FoundBackup]:
     """Return the backups' folders in `root` and up to DEPTH_MAX levels below it. This blocks."""
     from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 
@@ -147,13 +147,13 @@ class BackupSearch:
                 found += await self._on_volume(volume)
         if not disk:
             known = {path for volume in volumes for path in volume.mounted_at}
-            found += await _described(await asyncio.to_thread(self._on_mounts, known))
+            found += await described(await asyncio.to_thread(self._on_mounts, known))
         return sorted(found, key=lambda each: -each.made_ms)
 
     async def find_in(self, folder: str) -> list[FoundBackup]:
         """Return the backups in or below a folder. If there is none, one entry says why."""
-        found = await asyncio.to_thread(_search, self._files, folder)
-        return await _described(found or [await asyncio.to_thread(_folder, self._files, folder)])
+        found = await asyncio.to_thread(search, self._files, folder)
+        return await described(found or [await asyncio.to_thread(_folder, self._files, folder)])
 
     @contextlib.asynccontextmanager
     async def located(self, backup: FoundBackup, access: BackupAccess) -> AsyncIterator[Location]:
@@ -192,7 +192,7 @@ class BackupSearch:
         name = volume.model or volume.label
         try:
             async with self.mounted(volume.id) as root:
-                found = await _described(await asyncio.to_thread(_search, self._files, root))
+                found = await described(await asyncio.to_thread(search, self._files, root))
         except Refused as refused:
             problem = f"{volume.name} can't be mounted: {refused.message}"
             return [FoundBackup("", disk=volume.disk, disk_name=name, problem=problem)]
@@ -213,5 +213,5 @@ class BackupSearch:
             each
             for mount in mounts(self._files)
             if mount.path not in {"/", *known} and not mount.path.startswith(_SYSTEM_PATHS)
-            for each in _search(self._files, mount.path)
+            for each in search(self._files, mount.path)
         ]

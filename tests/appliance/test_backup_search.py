@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.appliance.backup_search import DIRECTORIES_MAX, search
+from garage_lite.appliance.backup_search import DIRECTORIES_MAX, described, search
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.web.console.state.machine import DataLocation, FoundBackup
 from garage_lite.web.console.wizard.restore import as_target
 
 
-def test_many_other_folders_do_not_hide_a_backup(tmp_path):
+async def test_many_other_folders_do_not_hide_a_backup(tmp_path):
     for number in range(DIRECTORIES_MAX + 1):
         (tmp_path / f"album-{number}").mkdir()
     folder = tmp_path / "garage-lite-backups" / "node"
     folder.mkdir(parents=True)
     (folder / "garage-lite-backup").write_text("truncated")
-    (found,) = search(LocalFiles(), str(tmp_path))
+    (found,) = await described(search(LocalFiles(), str(tmp_path)))
     assert found.path == str(folder) and "damaged" in found.problem
 
 

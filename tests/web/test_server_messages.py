@@ -27,7 +27,6 @@ FEATURE_NEEDED = (
     " first: {}"
 )
 LOCKED = "Access Denied because the version is protected by Object Lock in {} mode until {}"
-NOT_RESTORABLE = "The backup in {} can't be restored: {}. Nothing was changed.{}"
 NOT_OURS = (
     "{} holds a backup of this node's data under its earlier id ({}; it is now {}), because its"
     " file node_key was lost or replaced. To keep the new id, choose {}. To get the old one back,"
@@ -52,10 +51,6 @@ COMPOSED = (
     ),
     ("Incomplete object: {}{}", "{}", ""),
     ("The {} is incomplete. {}. Nothing was changed", "newest backup"),
-    (NOT_RESTORABLE, "{}", "{}", " Choose another generation with --to"),
-    (NOT_RESTORABLE, "{}", "{}", ""),
-    ("This generation has no object with {} {}", "the key"),
-    ("This generation has no object with {} {}", "a key that starts with"),
     ("{} ({})", "access keys"),
     ("{} ({})", "permissions of keys"),
     ("node {} ({})", "{}", "it does not respond"),
@@ -112,7 +107,7 @@ def test_every_entry_is_a_message_in_the_source():
     known.add(f"{PERMISSIONS}{{}}")
     for outer, *values in COMPOSED:
         assert outer in known
-        known.add(outer.format(*values, *["{}"] * outer.count("{}")).removesuffix("."))
+        known.add(outer.format(*values, *["{}"] * outer.count("{}")))
     assert [english for english in catalog("fr") if english not in known] == []
 
 

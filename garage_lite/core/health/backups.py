@@ -267,6 +267,6 @@ class BackupRecord:
             run=run,
             failure=FailedRun(*failure) if failure else None,
         )
-        if record.last_good is not None and record.last_good[:2] == (good_ms, address):
-            return record.changed(address, objects=good[2], size=good[3])
+        if (last := record.last_good) is not None and last[:2] == (good_ms, address):
+            return record.changed(address, objects=last.objects, size=last.size)
         return record

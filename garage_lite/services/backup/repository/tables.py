@@ -15,7 +15,15 @@ change evenly does not rewrite all chunks in the same run.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from dataclasses import dataclass
 from itertools import pairwise
 from operator import attrgetter, itemgetter
@@ -129,7 +137,7 @@ async def read_chunk(blobs: Blobs, chunk: Chunk) -> list[Row]:
 
 async def scan(
     blobs: Blobs, chunks: Sequence[Chunk], start: bytes = b"", end: bytes | None = None
-) -> AsyncIterator[list[Row]]:
+) -> AsyncGenerator[list[Row], None]:
     """Yield the rows of a table from `start` up to `end`, in batches. Raises BackupDamaged.
 
     Wrap it in `contextlib.aclosing` to stop early.

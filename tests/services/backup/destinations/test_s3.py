@@ -130,7 +130,7 @@ async def test_bad_destinations_are_refused_and_left_unchanged(w):
     w.proxy.inject(own, method="GET", target="max-keys=1&", times=ALWAYS)
     with pytest.raises(BackupFailed, match="served by this node or its cluster"):
         await back_up(w.machine, SECOND, location, MEMBER)
-    missing = replace(location, address=f"{w.proxy.url}/missing")
+    missing = replace(location, address=f"{w.proxy.url}/missing/box")
     w.proxy.inject(faults.stall, method="PUT", times=ALWAYS)  # so it must not create the bucket
     with pytest.raises(BackupFailed, match="served by this node or its cluster"):
         await back_up(w.machine, SECOND, missing, MEMBER)
