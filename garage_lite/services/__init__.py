@@ -2,10 +2,11 @@
 
 operations     the table of all admin operations
 alerts/        the periodic health check, and alerts by webhook and email
-backup/        backup and restore of a single node
+backup/        backups of a node or a cluster, with history
 certificates/  a domain with automatic certificates, for S3 and websites
 dynamic_dns/   a DNS name that follows the network's public address
 export/        a bucket written as ordinary files, from a running or a stopped node
+friends/       the link to a friend's box, and the space for that friend's backup
 notifications/ delivery of event notifications, and their targets and rules
 transfer/      import from and mirroring to other S3 servers
 """

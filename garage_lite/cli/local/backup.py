@@ -200,8 +200,8 @@ def verify_backup(context: Context) -> None:
     if damage.count:
         option = "" if verified.is_noted else "--verify "
         raise CommandFailed(
-            f"The backup is damaged (files affected: {damage.count}). To repair it from the node,"
-            f" run: garage-lite backup create {option}{shlex.quote(path)}"
+            f"The backup is damaged (files or blocks affected: {damage.count}). To repair it"
+            f" from the node, run: garage-lite backup create {option}{shlex.quote(path)}"
         )
     if verified.problems:
         raise CommandFailed(

@@ -29,7 +29,7 @@ RETRY_SECONDS: Final = 3600
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
 SAMPLE_SECONDS: Final = 86_400
-"""Interval at which a sample of an off-site backup is read back. After an error, a quarter."""
+"""Interval at which a sample of a backup is read back. After an error, a quarter."""
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -139,11 +139,12 @@ class BackupSchedule(NamedTuple):
         return now_ms > (self.since_ms if self.good_ms is None else self.good_ms) + 1000 * allowed_s
 
     def is_sample_due(self, now_ms: int) -> bool:
-        if self.is_folder or self.good_ms is None or self.failure is not None:
+        """A server is first sampled at once, to show that it returns what it has accepted."""
+        if self.good_ms is None or self.failure is not None:
             return False
-        if self.verification is None:
+        if self.verification is None and not self.is_folder:
             return True
-        at_ms, error, _ = self.verification
+        at_ms, error, _ = self.verification or (self.since_ms, None, True)
         rule = Schedule(SAMPLE_SECONDS if error is None else SAMPLE_SECONDS // 4)
         return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 

@@ -86,6 +86,8 @@ class _Destination:
         if found is None:
             if self.folder is not None and not await self.folder.exists():
                 raise NoBackup(f"{address} does not exist. Is its disk mounted?")
+            if address.startswith(FRIEND):
+                raise NoBackup(f"{address} holds no backup of this box.")
             if self.folder is not None and await _has_packs(self.backend):
                 raise roots_lost(address)
             raise NoBackup(f"{address} is not a Garage Lite backup: it has no file {ROOT}.")

@@ -206,7 +206,8 @@ class Destination:
             return Finding(error.message, is_damage=not is_unplugged)
         if count := found.damage.count:
             then = "The next backup repairs it." if found.is_noted else "Check its disk."
-            return Finding(f"The backup is damaged (files affected: {count}). {then}", True)
+            message = f"The backup is damaged (files or blocks affected: {count}). {then}"
+            return Finding(message, True)
         if found.problems:
             return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
         return Finding(" ".join(found.advice), False, True) if found.advice else None

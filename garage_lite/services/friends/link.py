@@ -130,7 +130,7 @@ async def dial(
             return await connect(Peer(friend, place), key, network_key(secret), entropy, session)
         except HandshakeRefused as error:
             refusals.append(place)
-            raise Unreachable(f"{place} refused the connection") from error
+            raise Unreachable(f"{place} answers, but does not accept this box") from error
 
     async def at_name(address: Address) -> Link:
         return (await dial_first(await resolve_address(address), at_ip))[1]

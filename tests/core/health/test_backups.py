@@ -51,9 +51,10 @@ def test_only_the_scheduled_folder_counts_for_the_schedule():
     assert DAILY.failed("/other", FailedRun(0, "full")) == DAILY
 
 
-def test_only_an_offsite_backup_is_sampled_daily_also_if_the_clock_went_back():
+def test_a_backup_is_sampled_daily_also_if_the_clock_went_back():
     record = BOTH.succeeded(GoodBackup(0, FRIEND, 1, 1)).succeeded(GoodBackup(0, "/usb", 1, 1))
     assert [each.is_sample_due(0) for each in record.destinations] == [True, False]
+    assert record.find("/usb").is_sample_due(25 * HOUR_MS)
     sampled = record.changed(FRIEND, verification=Verification(HOUR_MS, None, True)).find(FRIEND)
     assert [sampled.is_sample_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
 
