@@ -27,7 +27,7 @@ ELSEWHERE = {
         "test_troubles.py, and that of tests/cluster where a node breaks",
     ),
     **dict.fromkeys(
-        (f"backup {verb}" for verb in ("create", "verify", "restore", "schedule", "run", "status")),
+        (" ".join(path) for path in COMMANDS if path[0] == "backup"),
         "tests/services/backup, with two machines",
     ),
     **dict.fromkeys(

@@ -30,7 +30,7 @@ from tests.web.admin.conftest import Lone
 
 SOURCE = Path(garage_lite.__file__).parent
 PASSWORD = "a long password"
-READING_VERBS = ("Check", "Get", "Inspect", "List", "Preview")
+READING_VERBS = ("Browse", "Check", "Get", "Inspect", "List", "Preview")
 
 
 def test_every_declaration_is_in_the_table_once() -> None:
