@@ -48,6 +48,7 @@ COMMON_COMMANDS: Final = {
     "openssl": "openssl",
 }
 _BROWSER: Final = {"chromium": "chromium", "node": "nodejs", "npm": "npm"}
+_ROUTER: Final = {"miniupnpd": "miniupnpd-nftables", "nft": "nftables"}
 
 REQUIREMENTS: Final = {
     tiers.STANDARD: Requirements({**_BROWSER, "rclone": "rclone"}, node_modules=True),
@@ -57,8 +58,7 @@ REQUIREMENTS: Final = {
     "cluster": Requirements(
         {
             "faketime": "faketime",
-            "miniupnpd": "miniupnpd-nftables",
-            "nft": "nftables",
+            **_ROUTER,
             "rclone": "rclone",
             "upnpc": "miniupnpc",
         }
@@ -71,7 +71,9 @@ REQUIREMENTS: Final = {
             "mount.exfat-fuse": "exfat-fuse",
         }
     ),
-    "browser": Requirements({**_BROWSER, "lego": "lego", "pebble": "pebble"}, node_modules=True),
+    "browser": Requirements(
+        {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}, node_modules=True
+    ),
     "applications": Requirements(
         {
             "caddy": "caddy",

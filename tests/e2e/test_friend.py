@@ -1,31 +1,51 @@
-"""Tests in the browser that two friends pair, and that the sheet restores a wiped backup."""
+"""Two homes, one behind NAT, through the browser only: the sheet restores a wiped backup."""
 
-import asyncio
-import contextlib
-import random
 import re
-from concurrent.futures import ThreadPoolExecutor
+import subprocess
+import sys
+from contextlib import ExitStack, closing
 
-from playwright.sync_api import expect
+import pytest
+from playwright.sync_api import expect, sync_playwright
 
-from tests.clients.conftest import Site, boto_client
-from tests.e2e.appliance import Appliance
-from tests.e2e.backup_pages import SLOW, log_in, press
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.clients.conftest import need
+from tests.cluster.home_router import homes
+from tests.cluster.machines import can_make_namespaces
+from tests.e2e.backup_pages import SLOW, press
+from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
+from tests.e2e.default_boxes import (
+    CONTENT,
+    MARKER,
+    Box,
+    chromium_on,
+    claim,
+    download,
+    set_up,
+    upload,
+)
+from tests.tiers import ROOT
+
+pytestmark = pytest.mark.skipif(
+    not can_make_namespaces(), reason="needs root and network namespaces"
+)
+
+FILE = "marker-in-a-name.bin"
+WIPE = """
+import asyncio, sys
 from tests.services.friends.boxes import wipe
+asyncio.run(wipe(sys.argv[1]))
+"""
 
-CONTENT = random.Random(1).randbytes(200_000)
 
-
-@contextlib.contextmanager
-def running_box(directory):
-    directory.mkdir()
-    box = Appliance(directory)
-    box.start()
-    try:
-        yield box
-    finally:
-        box.kill()
+def home(stack, playwright, machine, directory):
+    """Return a box that is switched on, and a page on a computer in the same home."""
+    box = Box(machine, directory / f"{machine.host}.log")
+    stack.callback(box.destroy)
+    box.switch_on()
+    browser = launch(playwright, {NAME: "127.0.0.1"}, chromium_on(machine, directory))
+    page, watched = stack.enter_context(opened(stack.enter_context(closing(browser))))
+    watched.tolerated = ["400 (Bad Request)", "503 (Service Unavailable)"]
+    return box, page
 
 
 def submit(page, **fields):
@@ -42,9 +62,8 @@ def look(page, name):
     page.set_viewport_size({"width": 1280, "height": 900})
 
 
-def accept(page, box, code):
+def accept(page, code):
     """Return the recovery code and the passphrase on the sheet."""
-    log_in(page, box, PASSWORD)
     page.get_by_role("link", name="Settings", exact=True).click()
     press(page, "Enter a friend’s code")
     submit(page, code=code[:-2], name="Ben")
@@ -64,10 +83,7 @@ def accept(page, box, code):
 
 
 def restore(page, box, code, passphrase):
-    page.goto(f"{box.url}/setup")
-    page.locator("[name=code]").fill(box.setup_code())
-    page.locator("[name=password]").fill(PASSWORD)
-    page.locator("main form .button.primary").click()
+    claim(page, box, NAME)
     page.get_by_role("link", name="Restore from a backup").click()
     page.get_by_role("radio", name="A friend’s box").check()
     page.get_by_label("Recovery code").fill(code[:-3])
@@ -78,47 +94,58 @@ def restore(page, box, code, passphrase):
     page.get_by_label("Passphrase", exact=True).fill(passphrase)
     press(page, "Next")
     expect(page.get_by_text("kept from before that")).to_be_visible(**SLOW)
-    page.get_by_role("radio", name="Another folder").check()
-    page.locator("[name=folder]").fill(str(box.storage))
     press(page, "Restore")
     expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+    page.goto(f"http://{NAME}/login")
+    page.locator("[name=password]").fill(PASSWORD)
+    page.locator("main form .button.primary").click()
 
 
-def test_a_box_is_restored_from_a_friend_after_a_wipe(browser, node, watched, tmp_path):
-    host = watched[0]
-    host.goto(node.url)
+def invite(host):
     host.get_by_role("link", name="Settings", exact=True).click()
     press(host, "Invite a friend")
     submit(host, name="Anna", space="1")
-    expect(host.locator("dialog")).to_contain_text("only local addresses")
-    look(host, "friend-code")
     invitation = host.locator("dialog code").inner_text()
+    expect(host.locator("dialog")).not_to_contain_text("only local addresses")
+    look(host, "friend-code")
     press(host, "Done")
+    return invitation
 
-    with opened(browser) as (page, seen):
-        seen.tolerated = ["400 (Bad Request)"]
-        with running_box(tmp_path / "old") as old:
-            old.set_up(finish=True)
-            key = old.create_key("app")
-            with contextlib.closing(boto_client(Site(old.endpoint, key))) as s3:
-                s3.create_bucket(Bucket="photos")
-                s3.put_object(Bucket="photos", Key="cat", Body=CONTENT)
-            code, passphrase = accept(page, old, invitation)
-            page.goto("about:blank")
-            press(host, "Back up there")
-            submit(host)
-            expect(host.locator(".sheet")).to_contain_text("GLR1-", **SLOW)
-            host.keyboard.press("Escape")
-        with ThreadPoolExecutor() as pool:  # Playwright runs an event loop in this thread.
-            pool.submit(asyncio.run, wipe(code)).result()
-        with running_box(tmp_path / "new") as new:
-            restore(page, new, code, passphrase)
-            with contextlib.closing(boto_client(Site(new.endpoint, key))) as s3:
-                assert s3.get_object(Bucket="photos", Key="cat")["Body"].read() == CONTENT
 
-    anna = host.get_by_role("article", name="anna", exact=True)
-    expect(anna).to_contain_text(re.compile(r"of 1\sGB"))
-    anna.get_by_role("button", name="Remove").click()
-    host.get_by_label("Also delete their backup").check()
-    submit(host)
-    expect(anna).to_have_count(0)
+@pytest.mark.timeout(900)
+def test_a_box_is_restored_from_a_friend_after_a_wipe(tmp_path, monkeypatch):
+    need("chromium", "miniupnpd", "nft")
+    monkeypatch.delenv("GARAGE_LITE_ROUTER")
+    with (
+        homes(tmp_path, cabled=False) as both,
+        sync_playwright() as playwright,
+        ExitStack() as stack,
+    ):
+        host_box, host = home(stack, playwright, both.friend, tmp_path)
+        guest_box, guest = home(stack, playwright, both.box, tmp_path)
+        set_up(host, host_box)
+        set_up(guest, guest_box)
+        upload(guest, FILE)
+        code, passphrase = accept(guest, invite(host))
+
+        press(host, "Back up there")  # The host can't dial the guest, and uses the guest's link.
+        submit(host)
+        expect(host.locator(".sheet")).to_contain_text("GLR1-", **SLOW)
+        host.keyboard.press("Escape")
+        expect(host.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+        assert guest_box.holds(FILE) and guest_box.holds(MARKER)
+        assert not host_box.holds(FILE) and not host_box.holds(MARKER)
+
+        guest.goto("about:blank")
+        guest_box.destroy()
+        subprocess.run([*both.box.prefix, sys.executable, "-c", WIPE, code], check=True, cwd=ROOT)
+        guest_box.switch_on()
+        restore(guest, guest_box, code, passphrase)
+        assert download(guest, FILE) == CONTENT
+
+        anna = host.get_by_role("article", name="anna", exact=True)
+        expect(anna).to_contain_text(re.compile(r"of 1\sGB"))
+        anna.get_by_role("button", name="Remove").click()
+        host.get_by_label("Also delete their backup").check()
+        submit(host)
+        expect(anna).to_have_count(0)

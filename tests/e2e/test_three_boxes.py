@@ -1,16 +1,10 @@
 """Tests the life of a cluster through the browser only, with every port and setting at its default.
 
-Each box runs `garage-lite appliance` without options, in namespaces that make it a machine of its
-own: its own network interface, the host name of a flashed image, and an empty disk. The test reads
-nothing from a box but its setup code, which the owner sees on the box's screen.
+The test reads nothing from a box but its setup code, which the owner sees on the box's screen.
 """
 
 from __future__ import annotations
 
-import re
-import shlex
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -19,70 +13,32 @@ import pytest
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 from playwright.sync_api import TimeoutError as BrowserTimeout
 
-from garage_lite.web.i18n import translate
 from tests.clients.conftest import need
 from tests.cluster.machines import Machine, can_make_namespaces, home_network
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
+from tests.e2e.default_boxes import (
+    CONTENT,
+    SLOW_MS,
+    Box,
+    chromium_on,
+    claim,
+    download,
+    fill,
+    open_bucket,
+    open_panel,
+    press,
+    see_title,
+    set_up,
+    t,
+    upload,
+)
 from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(
     not can_make_namespaces(), reason="needs root and network namespaces"
 )
 
-SLOW_MS = 240_000
-"""Timeout for what takes a node's start or a layout change, on a busy machine."""
 SPARE_NAME = "garage-4.local"
-CONTENT = bytes(range(256)) * 400
-
-_OWN_MACHINE = """
-set -e
-hostname garage
-# A box chooses its disk itself, and must not choose one of the machine that runs the tests.
-kinds=btrfs,exfat,ext2,ext3,ext4,f2fs,fuseblk,jfs,ntfs3,vfat,xfs,zfs
-findmnt -n -l -o TARGET -t $kinds | while read -r disk; do
-    if [ "$disk" != / ] && mountpoint -q "$disk"; then mount -o remount,bind,ro "$disk"; fi
-done
-mount -t tmpfs -o size=8g disk /var/lib
-mount -t tmpfs run /run
-exec "$@"
-"""
-
-
-def t(key: str, **values: object) -> str:
-    return translate("en", key, **values)
-
-
-class Box:
-    """An appliance whose disk is lost when its process ends."""
-
-    def __init__(self, machine: Machine, log: Path) -> None:
-        self.machine, self._log = machine, log
-        self._process: subprocess.Popen[bytes] | None = None
-
-    def switch_on(self) -> None:
-        isolated = ("unshare", "--mount", "--uts", "sh", "-c", _OWN_MACHINE, "sh")
-        command = (
-            *self.machine.prefix,
-            *isolated,
-            sys.executable,
-            "-m",
-            "garage_lite",
-            "appliance",
-        )
-        with self._log.open("wb") as log:
-            self._process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-
-    def destroy(self) -> None:
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-
-    def setup_code(self) -> str:
-        log, code = self._log.read_text, re.compile(r"Setup code: (\w{4}-\w{4})")
-        found = until(lambda: code.search(log()), SLOW_MS / 1000, process=self._process, log=log)
-        return found[1]
 
 
 @pytest.fixture
@@ -103,86 +59,12 @@ def boxes(network: list[Machine], tmp_path: Path) -> Iterator[list[Box]]:
         yield found
 
 
-@pytest.fixture
-def chromium(network: list[Machine], tmp_path: Path) -> str:
-    """Provide a program that starts Chromium on the owner's computer."""
-    program = tmp_path / "chromium"
-    program.write_text(f'#!/bin/sh\nexec {shlex.join(network[0].prefix)} chromium "$@"\n')
-    program.chmod(0o755)
-    return str(program)
-
-
-def press(within: Page | Locator, key: str, **values: object) -> None:
-    within.get_by_role("button", name=t(key, **values), exact=True).click(timeout=SLOW_MS)
-
-
-def fill(within: Page | Locator, key: str, text: str) -> None:
-    within.get_by_label(t(key), exact=True).fill(text)
-
-
-def see_title(page: Page, key: str) -> None:
-    expect(page.get_by_role("heading", level=1)).to_have_text(t(key), timeout=SLOW_MS)
-
-
-def open_panel(page: Page, name: str) -> None:
-    page.get_by_role("navigation").get_by_role("link", name=t(f"shell.{name}")).first.click()
-    see_title(page, f"shell.{name}")
-
-
 def look(page: Page, name: str) -> None:
     check_accessible(page)
     for width in (360, 1280):
         page.set_viewport_size({"width": width, "height": 900})
         check_fits(page)
         picture(page, f"three-boxes-{name}-{width}")
-
-
-def claim(page: Page, box: Box, name: str) -> None:
-    code = box.setup_code()
-    page.goto(f"http://{name}/")
-    fill(page, "claim.code", code)
-    fill(page, "claim.password", PASSWORD)
-    press(page, "claim.button")
-
-
-def set_up(page: Page, box: Box) -> None:
-    claim(page, box, NAME)
-    for step in ("storage", "cluster"):
-        see_title(page, f"{step}.title")
-        press(page, "setup.next")
-    see_title(page, "place.title")
-    fill(page, "place.zone", "Home")
-    press(page, "place.start")
-    see_title(page, "bucket.title")
-    press(page, "bucket.make")
-    press(page, "connect.test")
-    expect(page.get_by_text(t("connect.works"))).to_be_visible()
-    press(page, "connect.finish")
-    expect(page.get_by_text(t("network.two_nodes"))).to_be_visible()
-    page.get_by_role("link", name=t("done.console")).click()
-
-
-def open_bucket(page: Page, tab: str) -> None:
-    open_panel(page, "buckets")
-    page.get_by_role("rowheader").get_by_role("link").click()
-    tabs = page.get_by_role("navigation", name="files", exact=True)
-    tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
-
-
-def upload(page: Page, name: str) -> None:
-    open_bucket(page, "files")
-    file = {"name": name, "mimeType": "application/octet-stream", "buffer": CONTENT}
-    page.get_by_test_id("files").set_input_files(file)
-    expect(page.get_by_role("button", name=name, exact=True)).to_be_visible(timeout=SLOW_MS)
-
-
-def download(page: Page, name: str) -> bytes:
-    open_bucket(page, "files")
-    page.get_by_role("button", name=name, exact=True).click()
-    with page.expect_download() as started:
-        page.get_by_role("dialog").get_by_role("link", name=t("download")).click()
-    page.keyboard.press("Escape")
-    return Path(started.value.path()).read_bytes()
 
 
 def card(page: Page, name: str) -> Locator:
@@ -289,7 +171,8 @@ def restore(page: Page, name: str) -> None:
 
 
 @pytest.mark.timeout(1200)
-def test_set_up_pair_lose_replace_and_restore(boxes: list[Box], chromium: str) -> None:
+def test_set_up_pair_lose_replace_and_restore(network, boxes, tmp_path):
+    chromium = chromium_on(network[0], tmp_path)
     first, second, third, spare = boxes
     names = {NAME: first.machine.host, SPARE_NAME: spare.machine.host}
     for box in (first, second, third):
