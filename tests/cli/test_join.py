@@ -10,6 +10,7 @@ from tests.process import NodeProcess, without_secret
 from tests.waiting import until
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("admission", ["secret", "explicit"])
 def test_a_node_joins_by_a_string(tmp_path: Path, admission: str) -> None:

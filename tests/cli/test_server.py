@@ -28,6 +28,7 @@ def test_no_node_without_assertions(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir()), "a refused start leaves nothing behind"
 
 
+@pytest.mark.tier("slow")
 def test_no_node_on_the_metadata_of_another(tmp_path: Path) -> None:
     """A node rejects another node's metadata, e.g. after swapped disks or a copied node_key."""
     nodes = []

@@ -105,6 +105,7 @@ def test_lost_objects_are_recorded_with_their_range_and_keep_their_blocks() -> N
     simulate(test)
 
 
+@pytest.mark.tier("slow")
 def test_objects_that_are_listed_but_unreadable_are_named() -> None:
     async def test(site: Site) -> None:
         lose_rows_of(site.first.files, Table.INLINE)
@@ -162,6 +163,7 @@ def metadata_files(files: SimFiles) -> dict[str, bytes]:
     return {p: bytes(files.disk.file(p).content) for p in matching(files, f"{METALOG}/[^/]+")}
 
 
+@pytest.mark.tier("slow")
 def test_a_repair_on_a_full_disk_leaves_the_metadata_as_it_was() -> None:
     async def test(site: Site) -> None:
         files = site.first.files

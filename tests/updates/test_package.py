@@ -70,6 +70,7 @@ def install(client: Client, tmp_path: Path) -> Any:
     return client.ask("GET", "/api/update")
 
 
+@pytest.mark.tier("slow")
 def test_the_system_installs_it(client: Client, machine: SimBox, tmp_path: Path) -> None:
     told = client.ask("GET", "/api/update")
     assert (told["form"], told["takesUpdates"], told["goesBack"]) == ("folder", True, False)

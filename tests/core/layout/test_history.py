@@ -43,6 +43,7 @@ def histories(draw: st.DrawFn) -> LayoutHistory:
     return known
 
 
+@pytest.mark.tier("slow")
 @given(histories(), histories(), histories())
 def test_merge_is_a_join(a: LayoutHistory, b: LayoutHistory, c: LayoutHistory) -> None:
     assert a.merge(a) == a

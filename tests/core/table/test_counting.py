@@ -26,6 +26,7 @@ def of_one_size(update: Update) -> Update:
     return Update(update.key, replace(UploadPart.decode(update.value), size=7).encode())
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("alone", [False, True])
 @given(batches=st.lists(st.lists(updates().map(of_one_size), min_size=1, max_size=3), max_size=8))
 def test_i44_counters_never_part_from_the_rows(alone: bool, batches: list[list[Update]]) -> None:

@@ -35,6 +35,7 @@ def test_an_ordinary_key_is_its_own_path(key):
     assert path(key) == key
 
 
+@pytest.mark.tier("slow")
 @given(KEYS, st.booleans(), st.sampled_from(["", "0f"]))
 @example("/" * 1024, False, "")
 @example("../" * 341, False, "0f")

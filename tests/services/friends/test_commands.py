@@ -42,6 +42,7 @@ def with_passphrase(passphrase, *words, status=0):
     return done.stdout + done.stderr
 
 
+@pytest.mark.tier("slow")
 def test_a_wiped_backup_is_restored_from_the_recovery_code(machines, tmp_path):
     host, guest = machines
     invited = command("-c", host.config, "friend", "invite", "Anna", "--space", "50 MB")

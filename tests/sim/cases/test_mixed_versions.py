@@ -58,6 +58,7 @@ def test_a_row_of_a_newer_format_is_refused_and_nothing_is_lost() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("newer", [0, 1])
 def test_a_node_that_sends_unknown_fields_is_understood(newer: int) -> None:
     async def test(cluster: Cluster) -> None:

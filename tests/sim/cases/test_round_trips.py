@@ -193,6 +193,7 @@ EXPECTED = {
 }
 
 
+@pytest.mark.tier("slow")
 def test_verbs_cost_few_round_trips() -> None:
     assert played(scenario) == EXPECTED
 

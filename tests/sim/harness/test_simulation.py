@@ -33,12 +33,14 @@ def story(name: str, seed: int) -> str:
     return told[0]
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("name", ["registers", "sets"])
 def test_the_same_seed_gives_the_same_run(name: str) -> None:
     assert story(name, 1) == story(name, 1)
     assert story(name, 1) != story(name, 2)
 
 
+@pytest.mark.tier("slow")
 def test_another_process_gives_the_same_run() -> None:
     """A run must not depend on set ordering, or a failure could not be replayed in another
     process."""

@@ -144,6 +144,7 @@ async def _not_unknown(lone: Lone, name: str, parameters: Any) -> None:
         assert "unknown fields" not in error.message
 
 
+@pytest.mark.tier("slow")
 async def test_real_answers_are_as_described(lone: Lone) -> None:
     answers = Answers(lone)
     await _cluster(answers)

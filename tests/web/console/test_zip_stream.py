@@ -5,6 +5,8 @@ from __future__ import annotations
 import io
 import zipfile
 
+import pytest
+
 from garage_lite.web.console.objects.zip_stream import ZipStream
 
 GIB = 1 << 30
@@ -42,6 +44,7 @@ def test_form_for_files_beyond_4_gib() -> None:
     }
 
 
+@pytest.mark.tier("slow")
 def test_more_files_than_16_bits_count() -> None:
     found = read(archive([(str(n), b"", 0) for n in range(70_000)]))
     assert len(found) == 70_000

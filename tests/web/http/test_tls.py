@@ -72,6 +72,7 @@ def der(path: Path) -> bytes:
 # --- clients
 
 
+@pytest.mark.tier("slow")
 async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
     async with S3World(tmp_path / "node") as w:
         tls_listener = await served(w, opened(pair))
@@ -103,6 +104,7 @@ async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
         await tls_listener.stop(1)
 
 
+@pytest.mark.tier("slow")
 async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
     tmp_path: Path, pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:

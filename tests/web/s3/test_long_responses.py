@@ -24,6 +24,7 @@ CONTENT = pattern(5000)
 PATIENCE_SECONDS = 3
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("fails", [False, True])
 async def test_the_client_waits_and_learns_the_outcome(
     fails: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

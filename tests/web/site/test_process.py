@@ -160,6 +160,7 @@ async def browse(site: Site, path: str) -> tuple[int, str, bytes, Any]:
         return answer.status, answer.url.path_qs, await answer.read(), answer.headers
 
 
+@pytest.mark.tier("slow")
 def test_a_website_from_end_to_end(site: Site) -> None:
     head = site.curl("-I", f"{site.url}/docs/").lower()
     assert head.startswith("http/1.1 200")

@@ -362,6 +362,7 @@ def test_a_reference_alone_counts_only_where_the_file_is() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_reference_meets_a_deletion_and_is_kept_or_refused() -> None:
     """Deduplication races with the removal of the last reference. An acknowledged reference must
     keep its block file."""

@@ -341,6 +341,7 @@ def test_a_node_whose_metadata_rots_gets_its_rows_from_its_peers() -> None:
     run(main())
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("loss", ["emptied", "restored"])
 def test_a_peer_that_connects_late_does_not_restart_a_finished_recovery(loss):
     async def main():

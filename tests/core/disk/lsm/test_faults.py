@@ -157,6 +157,7 @@ def test_a_failed_log_write_fails_all_that_wait_and_every_later_write() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_rotten_bit_in_a_segment_is_never_answered_with_something_else() -> None:
     async def scenario(seed: int) -> str:
         files = SimFiles()
@@ -351,6 +352,7 @@ def test_a_bad_sector_matters_only_where_something_was_written() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_segment_is_read_around_a_bad_sector() -> None:
     async def scenario() -> None:
         files = SimFiles()

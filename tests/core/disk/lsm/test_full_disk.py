@@ -46,6 +46,7 @@ def test_a_full_disk_refuses_writes_but_takes_deletions_and_reads_go_on() -> Non
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_full_disk_can_be_emptied() -> None:
     """Deletions need space too and get it from a reserve, which ordinary writes cannot use."""
 
@@ -105,6 +106,7 @@ def test_restarts_use_no_more_space() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_disk_that_stays_full_is_hardly_written_to() -> None:
     """Retrying every second would wear out an SD card."""
 

@@ -10,6 +10,8 @@ import tracemalloc
 from dataclasses import replace
 from unittest.mock import patch
 
+import pytest
+
 from garage_lite.core.disk.lsm import sstable_files
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.limits import MEMORY_ROW_CACHE
@@ -68,6 +70,7 @@ def test_a_read_decodes_as_few_blocks_among_many_rows_as_among_few() -> None:
         run(main(count))
 
 
+@pytest.mark.tier("slow")
 def test_what_segments_remember_is_bounded() -> None:
     async def main() -> None:
         store = await filled(4000)

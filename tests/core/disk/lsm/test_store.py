@@ -53,6 +53,7 @@ async def open_real(path: Path, options: MetadataOptions = DEFAULT) -> MetadataS
     return await MetadataStore.open(LocalFiles(), str(path), RealClock(), SimEntropy(), options)
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("fsync", [True, False])
 async def test_real_files_hold_what_was_written_through_flush_merge_and_reopening(
     tmp_path: Path, fsync: bool

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from garage_lite.core.net.lan.mdns import GROUP, MdnsResponder
 from garage_lite.core.net.rpc.sockets import multicast_socket
 from garage_lite.core.wire.discovery.dns import DnsMessage, address_record, encode
@@ -34,6 +36,7 @@ async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
     await one.stop()
 
 
+@pytest.mark.tier("slow")
 async def test_what_another_program_here_says_takes_no_name() -> None:
     """avahi announces the same host name, with addresses that the node has not seen yet."""
     (port,) = free_ports(1)

@@ -255,6 +255,7 @@ async def test_two_that_accept_no_connection_talk_through_a_third() -> None:
         assert await b.can_call(c)
 
 
+@pytest.mark.tier("slow")
 async def test_five_that_accept_no_connection_talk_through_one() -> None:
     async with nodes(6) as (hub, *others):
         for node in others:

@@ -109,6 +109,7 @@ ASKED = st.tuples(MODELS, PREFIXES, DELIMITERS.filter(bool)) | st.tuples(
 )
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(900)
 @settings(max_examples=200)
 @given(ASKED, st.integers(1, 16), st.integers(1, 6), st.randoms())

@@ -240,6 +240,7 @@ async def check_seed(seed: int, patching: pytest.MonkeyPatch) -> None:
 SEEDS = 500 if os.environ.get("HYPOTHESIS_PROFILE") == "deep" else 15
 
 
+@pytest.mark.tier("slow")
 async def test_listings_are_those_of_the_merged_rows(monkeypatch: pytest.MonkeyPatch) -> None:
     for seed in range(SEEDS):
         await check_seed(seed, monkeypatch)

@@ -93,6 +93,7 @@ def test_a_walk_that_breaks_off_settles_nothing() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_a_power_cut_while_moving_loses_nothing() -> None:
     async def before() -> tuple[SimFiles, int]:
         node = await filled_then_grown()

@@ -266,6 +266,7 @@ async def dead_for_long(node: Node) -> BlockHash:
     return block
 
 
+@pytest.mark.tier("slow")
 def test_a_put_that_meets_the_deletion_wins_or_comes_after_it() -> None:
     async def scenario(delay: float) -> None:
         node = await Node.open()
@@ -282,6 +283,7 @@ def test_a_put_that_meets_the_deletion_wins_or_comes_after_it() -> None:
         run(scenario(seed * 0.0002), seed)
 
 
+@pytest.mark.tier("slow")
 def test_a_reference_added_alone_during_the_deletion_leaves_the_entry() -> None:
     """A copy writes its rows before it checks for the file, and puts it again if it is missing."""
 
@@ -359,6 +361,7 @@ def test_an_entry_that_lands_before_the_last_one_taken_is_found() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -> None:
     """Power fails while blocks are put, dereferenced and deleted. The next run cleans up."""
 

@@ -179,6 +179,7 @@ def test_a_pause_ends_after_a_day() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("slow")
 def test_commands_at_any_moment_leave_no_nonsense() -> None:
     async def scenario(after: int) -> None:
         node = await filled()

@@ -128,6 +128,7 @@ async def test_converting_needs_room_for_only_a_few_packs():
     assert await read_back(host) == [set(data)] and not host.files.exists(f"{FOLDER}/blocks")
 
 
+@pytest.mark.tier("slow")
 def test_a_power_cut_at_any_write_of_the_conversion_loses_nothing():
     host = SimHost(SimFiles(old_folder().files.disk.copy()))
     run(convert(host))

@@ -210,6 +210,7 @@ async def test_a_run_rebuilds_two_damaged_roots_only_if_they_are_plain(location)
         assert await read_back(host) == [set(SECOND)]
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("fault", ["full", "failing", "unplugged"])
 @simulated
 async def test_a_disk_may_fail_at_any_call(fault):

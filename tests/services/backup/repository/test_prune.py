@@ -130,6 +130,7 @@ NUMBERS = st.lists(st.integers(0, 5), min_size=1, max_size=4, unique=True)
 FAULTS = st.sampled_from([None, None, "first", "last", "tail", "short", "for now"])
 
 
+@pytest.mark.tier("slow")
 @settings(max_examples=max(settings().max_examples, 100))
 @given(
     packs=st.lists(st.tuples(NUMBERS, FAULTS), min_size=1, max_size=5),

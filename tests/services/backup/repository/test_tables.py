@@ -45,6 +45,7 @@ VALUES = st.none() | st.binary(max_size=30) | st.just(b"v" * 500) | st.just((HAS
 CHANGES = st.tuples(st.integers(0, 99), st.sampled_from([1, 1, 1, 8, 60]), VALUES)
 
 
+@pytest.mark.tier("slow")
 @given(
     runs=st.lists(st.lists(CHANGES, max_size=4), min_size=2, max_size=8),
     batch=st.sampled_from([1, 7, 500]),

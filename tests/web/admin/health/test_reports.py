@@ -128,6 +128,7 @@ async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
     assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
 
 
+@pytest.mark.tier("slow")
 async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, tmp_path):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)

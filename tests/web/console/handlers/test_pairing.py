@@ -77,6 +77,7 @@ def zones(visitor: Visitor) -> list[str]:
     return [role["zone"] for role in layout["roles"]]
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.timeout(600)
 def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: Appliance) -> None:
     visitor, code = Visitor(node), box.setup_code()

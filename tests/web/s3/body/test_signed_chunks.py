@@ -119,6 +119,7 @@ SSE_C = {
 }
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize(("count", "extra"), [(1, {}), (40, {}), (40, SSE_C)])
 async def test_changed_content_of_a_large_chunk_is_not_stored(
     w: S3World, count: int, extra: dict[str, str]
