@@ -10,8 +10,7 @@ import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, inMinutes, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { BackupSummary, fetchStatus } from "./settings/backup/summary.js";
-import { kitState } from "./settings/kit.js";
+import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.js";
 
 const SPANS = ["hour", "day", "month"];
 

@@ -7,14 +7,7 @@ import { Notice } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-
-/** Return the state of this node's recovery kit: "current", "old" or "missing". */
-export async function kitState() {
-  const [kits, info] = await Promise.all([read("ListRecoveryKits"), read("GetNodeInfo", { node: "self" })]);
-  const [self] = Object.keys(info.success);
-  const kit = kits.find(({ node }) => node === self);
-  return kit?.isCurrent ? "current" : kit?.madeAt ? "old" : "missing";
-}
+import { kitState } from "./backup/summary.js";
 
 export function Kit() {
   const result = useQuery(kitState, []);

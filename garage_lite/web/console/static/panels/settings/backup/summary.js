@@ -8,6 +8,14 @@ import { html } from "../../../view.js";
 
 export const fetchStatus = () => read("GetBackupStatus");
 
+/** Return the state of this node's recovery kit: "current", "old" or "missing". */
+export async function kitState() {
+  const [kits, info] = await Promise.all([read("ListRecoveryKits"), read("GetNodeInfo", { node: "self" })]);
+  const [self] = Object.keys(info.success);
+  const kit = kits.find(({ node }) => node === self);
+  return kit?.isCurrent ? "current" : kit?.madeAt ? "old" : "missing";
+}
+
 /** Return what the console knows about the disk of each folder, by address. */
 export function usePlaces(status) {
   const folders = (status?.destinations ?? []).filter(({ kind }) => kind === "folder");
