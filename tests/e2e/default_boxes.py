@@ -134,7 +134,7 @@ def set_up(page: Page, box: Box) -> None:
 
 def open_bucket(page: Page, tab: str) -> None:
     open_panel(page, "buckets")
-    page.get_by_role("rowheader").get_by_role("link").click()
+    page.get_by_role("rowheader").get_by_role("link", name="files").click()
     tabs = page.get_by_role("navigation", name="files", exact=True)
     tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
 

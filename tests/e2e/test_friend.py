@@ -20,6 +20,7 @@ from tests.e2e.default_boxes import (
     chromium_on,
     claim,
     download,
+    open_panel,
     set_up,
     upload,
 )
@@ -64,7 +65,7 @@ def look(page, name):
 
 def accept(page, code):
     """Return the recovery code and the passphrase on the sheet."""
-    page.get_by_role("link", name="Settings", exact=True).click()
+    open_panel(page, "settings")
     press(page, "Enter a friend’s code")
     submit(page, code=code[:-2], name="Ben")
     expect(page.locator("dialog").get_by_role("alert")).to_contain_text("typo")
@@ -96,13 +97,14 @@ def restore(page, box, code, passphrase):
     expect(page.get_by_text("kept from before that")).to_be_visible(**SLOW)
     press(page, "Restore")
     expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+    page.context.clear_cookies()
     page.goto(f"http://{NAME}/login")
     page.locator("[name=password]").fill(PASSWORD)
     page.locator("main form .button.primary").click()
 
 
 def invite(host):
-    host.get_by_role("link", name="Settings", exact=True).click()
+    open_panel(host, "settings")
     press(host, "Invite a friend")
     submit(host, name="Anna", space="1")
     invitation = host.locator("dialog code").inner_text()
