@@ -13,6 +13,7 @@ from tests.clients.conftest import Site, boto_client, content, files_of, need
 from tests.clients.vault import follow, node, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.small_nodes import nodes_on_small_disks
+from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(400)]
 
@@ -56,9 +57,14 @@ def test_a_full_encrypted_vault_is_restored(tmp_path, count, bound):
             for name in good:
                 s3.put_object(Bucket="backups", Key=name, Body=b"junk")
         with closing(HostileKey(node.endpoint, key, "backups")) as thief:
-            for size in (4 * MIB, 200_000, 3000):
+            for size in (4 * MIB, 200_000):
                 thief.repeat(lambda size=size: thief.put(size))
-            assert thief.put(3000).status in (403, 503)
+
+            def stays_full():  # A node gets some room back when it removes the refused uploads.
+                thief.repeat(lambda: thief.put(3000))
+                return thief.put(3000).status in (403, 503)
+
+            until(stays_full, 300)
 
         node.cli("key", "delete", "--yes", key.access_key)
         node.cli("bucket", "restore", "backups", "--to", before, "--yes", timeout=300)
