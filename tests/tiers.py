@@ -4,7 +4,7 @@ RULES assigns folders and files, and the most specific rule decides. A file that
 standard, so a new file belongs to the tier of its folder. A single test, or one parametrized case,
 overrides the tier of its file with a marker: `pytest.mark.tier("slow")`.
 
-The standard tier should take about 750 s of CPU time in all. Move a test to the long tier if it
+The standard tier should take less than 8 minutes on two cores. Move a test to the long tier if it
 takes more than a few seconds, or if it needs a program that the standard tier does not install
 (see `REQUIREMENTS` in packaging/testrun.py).
 
