@@ -120,12 +120,8 @@ def crash_states(seed: int, count: int, variants: int) -> int:
     steps: list[Step] = []
     run(workload(files, random.Random(seed), steps, count), seed)
     states = histories(steps)
-
-    async def check_all() -> int:
-        checked = 0
-        for crash in files.crashes(seed, variants):
-            await check_crash(crash, states)
-            checked += 1
-        return checked
-
-    return run(check_all(), seed)
+    checked = 0
+    for crash in files.crashes(seed, variants):
+        run(check_crash(crash, states), seed + checked)  # A run frees its garbage only at its end.
+        checked += 1
+    return checked
