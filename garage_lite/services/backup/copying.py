@@ -6,6 +6,8 @@ A snapshot is read once. A cluster has no snapshot, so the order of its tables m
   completed meanwhile is therefore found with all its parts, or as a version.
 - Versions are read before their content, which was written before them. Content can only be absent
   if it is lost, or if its version has been removed since. The object is then read again.
+- A rename is a write followed by a deletion, and a scan may see only the deletion. The versions are
+  therefore scanned again afterwards, and the objects that have a new one are read.
 - The catalog is read again last, so that it knows every setting that a version depends on.
 """
 
@@ -35,7 +37,13 @@ from garage_lite.services.backup.source import (
     BackupSource,
     StoredRow,
 )
-from garage_lite.services.backup.staging import ALL_OBJECTS, USED_BLOCKS, Staging, upload_parts
+from garage_lite.services.backup.staging import (
+    ALL_OBJECTS,
+    NO_OBJECT,
+    USED_BLOCKS,
+    Staging,
+    upload_parts,
+)
 
 T = TypeVar("T")
 Report = Callable[[Progress], None]
@@ -85,26 +93,31 @@ class Copy:
         self._scratch, self._report = writer.blobs.scratch, report
         self._is_cluster = bool(source.claimant.members)
         self._adding = asyncio.Lock()
+        self._has_seen_deletion = False
+        """Whether an object was found deleted since the last scan of the versions began."""
         self._rows = self._done = self._total = 0
         self.copied_blocks = 0
 
     async def everything(self) -> Totals:
         """Stage the rows of the generation, and make the blobs that they refer to durable."""
         await self._stage_catalog()
+        left_out = set(self._staging.left_out)
         for table in _READING_ORDER:
             await _for_each(self._stage_prefix, self._prefixes(table), _PARALLEL_SCANS)
         await self._steps(self._staging.resolve(ALL_OBJECTS, 1))
         if self._is_cluster:
             await self._read_broken_again()
+            await self._read_new_objects()
         await self._copy_blocks()
         if self._is_cluster:
             for _ in range(REREADS_MAX):
                 if not await self._read_broken_again():
                     break
+                if self._has_seen_deletion:
+                    await self._read_new_objects()
                 await self._copy_blocks()
-            before = set(self._staging.left_out)
             await self._stage_catalog()
-            for bucket in sorted(self._staging.left_out - before):
+            for bucket in sorted(self._staging.left_out - left_out):
                 await self._steps(self._staging.remove_bucket(bucket))
         return await self._totals()
 
@@ -154,6 +167,19 @@ class Copy:
         if not self._total:
             self._report(Progress("metadata", self._rows, 0, self._writer.written_bytes))
 
+    async def _read_new_objects(self) -> None:
+        """Read the objects whose current version is not staged, also those of new buckets."""
+
+        async def scan(prefix: bytes) -> None:
+            async for rows in self._pages(prefix, after_prefix(prefix)):
+                await self._scratch.run(self._staging.notice_new_versions, rows)
+
+        self._has_seen_deletion = False
+        await self._stage_catalog()
+        await _for_each(self._stage_prefix, self._prefixes(Table.BUCKET_STATE), _PARALLEL_SCANS)
+        await _for_each(scan, self._prefixes(Table.OBJECT), _PARALLEL_SCANS)
+        await self._read_broken_again()
+
     async def _read_broken_again(self) -> bool:
         """Read the objects again that may be broken by a change. Return whether there was one."""
         query, last = self._scratch.query, b""
@@ -187,7 +213,9 @@ class Copy:
             for prefix in sorted(prefixes):
                 await self._stage_prefix(prefix)
         await self._steps(staging.resolve(name, 1))
-        if await run(staging.identity, name) == before:
+        after = await run(staging.identity, name)
+        self._has_seen_deletion |= after == NO_OBJECT
+        if after == before:
             await self._scratch.query("INSERT OR IGNORE INTO unchanged VALUES (?)", name)
 
     # --- blocks

@@ -4,7 +4,7 @@
     content   inline data, parts, part lists and pages, with the number of their live users
     plain     the rows of all other tables
     uses      one row for each time that a block gained or lost a user
-    broken    the objects that lack part of their content, by their `object_prefix`
+    broken    the objects that lack content or their newest version, by their `object_prefix`
     unchanged the broken objects that were the same when they were read again
 
 The unit of work is an object: all versions and uploads of one key. No two objects share a row, so
@@ -15,8 +15,10 @@ Every method blocks, and runs in the scratch database's thread.
 
 from __future__ import annotations
 
+import contextlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import groupby
 from typing import Any, Final
 
 from blake3 import blake3
@@ -59,6 +61,8 @@ USED_BLOCKS: Final = (
 _BLOCK_MISSING: Final = ""
 """The problem of an object whose rows are complete."""
 ALL_OBJECTS: Final = bytes((Table.OBJECT,))
+NO_OBJECT: Final = blake3().digest()
+"""The `identity` of a key that has neither a version nor an upload."""
 
 
 def _place_of(table: int) -> str:
@@ -181,6 +185,16 @@ class Staging:
         first = Table.K2V_ITEM if bucket in self.buckets else Table.BUCKET_STATE
         self._db.execute(statement, (bytes((first,)), bytes((Table.K2V_ITEM + 1,)), bucket))
 
+    def notice_new_versions(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Record as broken each object whose current version is among these rows, has data, and is
+        not staged."""
+        db = self._db
+        for name, versions in groupby(rows, lambda row: rowkeys.object_prefix_of(row[0])):
+            key = None if bucket_of(name) in self.left_out else _current_with_data(versions)
+            if key and not db.execute("SELECT 1 FROM named WHERE key = ?", (key,)).fetchone():
+                db.execute("DELETE FROM unchanged WHERE name = ?", (name,))
+                db.execute("INSERT OR IGNORE INTO broken VALUES (?, ?)", (name, _BLOCK_MISSING))
+
     def identity(self, name: bytes) -> bytes:
         """Return a digest that changes when an object gains or loses a version, upload or part."""
         digest = blake3()
@@ -220,6 +234,17 @@ class Staging:
         total = "SELECT total(length(key) + coalesce(size, length(value))) FROM {} WHERE users > 0"
         places = ("named", "content", "plain")
         return sum(int(self._db.execute(total.format(each)).fetchone()[0]) for each in places)
+
+
+def _current_with_data(versions: Iterable[tuple[bytes, bytes]]) -> bytes | None:
+    """Return the key of the current one of an object's rows, unless the object is deleted."""
+    newer = LiveVersionFilter()
+    for key, value in versions:
+        with contextlib.suppress(*_MALFORMED):  # `resolve` has counted it.
+            version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
+            if newer.admit(version):
+                return key if version.has_data else None
+    return None
 
 
 def _parts_prefix(upload_key: bytes) -> bytes:

@@ -220,14 +220,14 @@ async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(mo
     generation = (await back_up(reader, {moment: change})).generation
     expected = {"a": content(3), "kept": content(8), "small": content(4), "text": b"y" * 999}
     if moment == "blocks":  # Inline data has been read by then.
-        expected |= {"small": OBJECTS["small"], "tiny": b"1"}
+        expected |= {"tiny": b"1"}
     assert generation.problems == [] and await objects_in(reader) == expected
     summary = generation.summary
     assert (summary.objects, summary.object_bytes) == (
         len(expected),
         sum(map(len, expected.values())),
     )
-    assert summary.blocks == (4 if moment == "blocks" else 6)
+    assert summary.blocks == 6
 
 
 @long_tier
@@ -275,6 +275,54 @@ async def test_keys_that_are_overwritten_all_the_time_are_never_missed(monkeypat
     assert [body.split()[0].decode() for body in found.values()] == list(found) == keys
 
 
+@pytest.mark.parametrize("moment", [Table.INLINE, pytest.param("blocks", marks=long_tier)])
+@simulated
+async def test_objects_that_are_moved_during_the_run_are_kept(moment):
+    """The copies get new blocks, as they do in an encrypted bucket."""
+    cluster = await started()
+    writer = cluster.nodes[1]
+    await put(writer, x=content(1), y=content(2), z=content(3), taken=b"replaced")
+
+    async def move(node):
+        await node.buckets.create(global_alias="archive")
+        places = ("photos", b"a"), ("photos", b"taken"), ("archive", b"z")
+        for seed, (name, key) in enumerate(places, 1):
+            bucket = await node.catalog.find(name)
+            await node.objects.put(PutRequest(bucket, key, Bytes(content(seed)), sse_s3=True))
+        await put(writer, x=None, y=None, z=None)
+        await fast_forward(PAST_DELETION)
+
+    created = await back_up(cluster.nodes[0], {moment: lambda: writer.run(move)})
+    assert (created.generation.problems, created.generation.summary.objects) == ([], 3)
+    async with (await new_node(cluster.nodes[0])).running() as running:
+        assert await running.objects() == {"a": content(1), "taken": content(2)}
+        archive = await running.node.catalog.find("archive")
+        assert await content_of(running.node, archive, b"z") == content(3)
+
+
+@simulated
+async def test_an_object_that_is_renamed_into_a_scanned_page_is_kept(monkeypatch):
+    monkeypatch.setattr(cluster_source, "PAGE_ROWS", 2)
+    cluster = await started()
+    others = dict.fromkeys("bcde", b"stays")
+    await put(cluster.nodes[1], **others, z=b"moves")
+    renames = [{"a": b"moves", "z": None}]
+
+    def prepare(source):
+        rows = source.rows
+
+        async def rename_after_first_page(start, end):
+            page = await rows(start, end)
+            if start[0] == Table.OBJECT and renames:
+                await put(cluster.nodes[1], **renames.pop())
+            return page
+
+        source.rows = rename_after_first_page
+
+    assert (await back_up(cluster.nodes[0], prepare=prepare)).generation.problems == []
+    assert await objects_in(cluster.nodes[0]) == {"a": b"moves", **others}
+
+
 @simulated
 async def test_an_object_that_never_stays_long_enough_is_named():
     cluster = await started()
@@ -294,7 +342,7 @@ async def test_an_object_that_never_stays_long_enough_is_named():
     ]
 
 
-@pytest.mark.parametrize("moment", [Table.PART, Table.UPLOAD, Table.OBJECT, Table.PAGE])
+@pytest.mark.parametrize("moment", [Table.PART, Table.UPLOAD, Table.OBJECT, Table.PAGE, "blocks"])
 @simulated
 async def test_an_upload_that_is_completed_during_the_run_is_there_once(moment):
     cluster = await started()
@@ -304,7 +352,7 @@ async def test_an_upload_that_is_completed_during_the_run_is_there_once(moment):
     assert (await back_up(cluster.nodes[0], action)).generation.problems == []
     async with (await new_node(cluster.nodes[0])).running() as running:
         is_open = bool((await running.node.uploads.list_uploads(completion.bucket.id)).entries)
-        assert is_open == (moment == Table.PAGE) == (await running.objects() == {})
+        assert is_open == (moment == "blocks") == (await running.objects() == {})
         if is_open:
             await running.node.uploads.complete(completion)
         assert await running.objects() == {"k": content(1)}
