@@ -202,10 +202,11 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     assert exported("converted", "--from-backup", folder, "--to", made) == from_disks
 
 
-def test_this_command_backs_up_a_node_of_the_release_once_that_has_stopped(release, tmp_path):
+def test_this_command_backs_up_a_running_node_of_the_release(release, tmp_path):
     """As after a package update without a restart. The release then leaves that backup alone."""
     node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")
     node.tree = released = extract_release(release, tmp_path)
+    earlier, content = tmp_path / "earlier", IMPORTED["block"][::-1]
     try:
         node.start()
         node.lay_out()
@@ -213,18 +214,29 @@ def test_this_command_backs_up_a_node_of_the_release_once_that_has_stopped(relea
         data.write_catalog()
         data.call("PUT", "/plain/block", IMPORTED["block"])
         node.cli("backup", "create", folder)
-        node.tree = ROOT
-        with pytest.raises(AssertionError, match="Restart it with this version, or stop it"):
-            node.cli("backup", "create", folder)
-        node.tree = released
-        assert "intact" in node.cli("backup", "verify", folder)
         node.stop()
+        shutil.copytree(node.directory, earlier)
+        node.start()
+        for number in range(50):
+            data.call("PUT", f"/plain/new-{number}", content)
         node.tree = ROOT
-        assert "Copied 0 of 1 blocks" in node.cli("backup", "create", folder)
+        assert "Copied 1 of 2 blocks" in node.cli("backup", "create", folder)
+        assert "Copied 0 of 2 blocks" in node.cli("backup", "create", folder)
         node.tree = released
         with pytest.raises(AssertionError, match="written by a newer version"):
             node.cli("backup", "create", folder)
+        node.stop()
+
+        shutil.rmtree(node.directory)
+        earlier.rename(node.directory)
+        node.start()
         node.tree = ROOT
-        assert "intact" in node.cli("backup", "verify", folder)
+        with pytest.raises(AssertionError, match="holds a newer state than the node"):
+            node.cli("backup", "create", folder)
+        node.stop()
     finally:
         node.kill()
+    restored, files = tmp_path / "restored", tmp_path / "files"
+    command("backup", "restore", folder, "--into", restored, check=True)
+    command("-c", restored / "garage.toml", "export", "plain", files, "--offline", check=True)
+    assert [path.read_bytes() for path in files.rglob("new-*")] == [content] * 50

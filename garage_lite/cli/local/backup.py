@@ -166,7 +166,7 @@ async def _source(context: Context, host: Host) -> AsyncIterator[BackupSource]:
                 console = config.metadata_dir
             source = stopped_node(host, config, os.uname().nodename, console)
         else:
-            source = running_node(client)
+            source = running_node(host, client)
         yield await stack.enter_async_context(source)
 
 

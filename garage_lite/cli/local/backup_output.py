@@ -67,12 +67,14 @@ def retention_text(retention: Mapping[str, int]) -> str:
 
 def print_generations(found: Mapping[str, Any]) -> None:
     """Print a result of ListBackupGenerations. Each time selects its generation with --to."""
-    rows: list[Row] = [("Time", "Made by", "Buckets", "Objects", "Size", "State")]
+    rows: list[Row] = [("Time", "Made by", "Buckets", "Objects", "Size", "Stored", "State")]
     for each in found["generations"]:
         maker = each["hostname"] + (f" ({each['nodes']} nodes)" if each["nodes"] > 1 else "")
         totals = str(each["buckets"]), str(each["objects"]), format_size(each["objectBytes"])
         state = "complete" if each["isComplete"] else "incomplete"
-        rows.append((format_time(each["madeAt"]), maker, *totals, state))
+        rows.append(
+            (format_time(each["madeAt"]), maker, *totals, format_size(each["bytes"]), state)
+        )
     if found["generations"]:
         print_table(rows)
     else:

@@ -38,4 +38,5 @@ metadata, so a backup does not depend on how the block store arranges its files.
     service        the running node's part: snapshots, the hold on blocks and the schedule
     operations     the admin operations
     remote         the RPC by which a command uses a running node as its source
+    older_node     a running node of version 0.1.0 as a source
 """

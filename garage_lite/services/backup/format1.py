@@ -67,7 +67,7 @@ _BLOCK_RECORD: Final = struct.Struct("<32sI")
 _HEADER: Final = re.compile(
     rb"garage-lite backup\nformat 1\nnode ([0-9a-f]{64})\nstore ([0-9a-f]{32})\n"
 )
-_METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
+METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
 _PIECE_PATH: Final = re.compile(rf"(?:{BLOCKS}/[0-9a-f]{{2}}|{METADATA})/([0-9a-f]{{64}})(\.new)?")
 
@@ -105,7 +105,7 @@ def parts_of(generation: Generation) -> Parts:
     """Raises BackupDamaged, also for a name that would lead out of its directory."""
     with contextlib.suppress(TypeError, AttributeError):
         parts = Parts(**generation.format1 or {})
-        has_names = all(map(_METADATA_FILE.fullmatch, parts.metadata))
+        has_names = all(map(METADATA_FILE.fullmatch, parts.metadata))
         if has_names and all(map(_HASH.fullmatch, parts.pieces())) and parts.settings.keys():
             return parts
     raise BackupDamaged("the list of a generation's contents is not valid")
@@ -190,13 +190,13 @@ async def extract_metadata(
         await run(lambda path=path: files.open(path, OpenMode.CREATE).close())
         for piece in pieces:
             content = await read_metadata(repository, piece)
-            await run(_write_at, files, path, offset, content)
+            await run(write_at, files, path, offset, content)
             offset += len(content)
         await run(_sync, files, path)
     await run(files.sync_directory, directory)
 
 
-def _write_at(files: Files, path: str, offset: int, content: bytes) -> None:
+def write_at(files: Files, path: str, offset: int, content: bytes) -> None:
     with contextlib.closing(files.open(path, OpenMode.UPDATE)) as file:
         file.write_at(offset, [content])
 

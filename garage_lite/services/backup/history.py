@@ -12,7 +12,7 @@ records what this needs in its `history`:
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -56,7 +56,6 @@ class NodeHistory:
     state: Callable[[str], bytes | None]
     sequence: Callable[[], int]
     losses: Callable[[], Sequence[Loss]]
-    record: Callable[[Loss], Awaitable[None]]
 
     def _get(self, name: str) -> bytes | None:
         try:

@@ -28,7 +28,9 @@ from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.history import Saved
+from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Claimant, Seen
+from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
@@ -43,7 +45,7 @@ from garage_lite.services.backup.source import (
 
 OPERATION: Final = SOURCE_OPERATION
 PROTOCOL: Final = 2
-"""Releases that write backups of format 1 send `open` without this number, and reject it."""
+"""Version 0.1.0 sends `open` without this number, and rejects it; see `older_node.py`."""
 RENEW_SECONDS: Final = 10.0
 LEASE_SECONDS: Final = 120.0
 _CLOSE_SECONDS: Final = 3.0
@@ -201,19 +203,20 @@ class _RemoteSource:
             raise BackupFailed("The node sent an incomplete response.")
         return header, content
 
-    async def open(self) -> None:
+    async def open(self) -> bool:
+        """Start a session, and return whether the node speaks PROTOCOL."""
         try:
             opened = await self.call("open", PROTOCOL, seconds=LEASE_SECONDS)
         except BackupFailed as error:
             if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
                 raise
-            raise BackupFailed(
-                "The running node is an older version than this command. Restart it with this"
-                " version, or stop it, and run the backup again."
-            ) from error
+            self._session, owner, *places = await self.call("open", seconds=LEASE_SECONDS)
+            self.claimant = Claimant(Owner(*owner), *places)
+            return False
         self._session, owner, directories, mounts, members, seen = opened
         roots = {address: Seen(*each) for address, each in seen.items()}
         self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
+        return True
 
     async def keep_renewing(self) -> None:
         try:
@@ -262,13 +265,17 @@ class _RemoteSource:
 
 
 @contextlib.asynccontextmanager
-async def running_node(client: RpcClient) -> AsyncIterator[BackupSource]:
+async def running_node(host: Host, client: RpcClient) -> AsyncIterator[BackupSource]:
     """Use the node that `client` is connected to as a source. Raises BackupFailed."""
     source = _RemoteSource(client)
-    await source.open()
+    is_current = await source.open()
     async with in_background(source.keep_renewing()):
         try:
-            yield source
+            if is_current:
+                yield source
+            else:
+                async with threads(1) as (run, stack):
+                    yield OlderNodeSource(host, source.call, source.claimant, run, stack)
         finally:
             with contextlib.suppress(BackupFailed):  # the session then ends by itself
                 await source.call("close", seconds=_CLOSE_SECONDS)

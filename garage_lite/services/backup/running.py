@@ -48,15 +48,10 @@ async def node_source(
     """
     claimant, store = await node_claimant(host, node), node.storage.blocks.store
     history = NodeHistory(
-        node.state.get,
-        lambda: node.metadata.position[1],
-        lambda: node.losses.open,
-        node.losses.record,
+        node.state.get, lambda: node.metadata.position[1], lambda: node.losses.open
     )
-    mark_keys_saved = node.storage.keyring.mark_saved
-    parts = NodeParts(
-        host, node.config, node.key, hostname, console_directory, history, note, mark_keys_saved
-    )
+    changes = node.losses.record, note, node.storage.keyring.mark_saved
+    parts = NodeParts(host, node.config, node.key, hostname, console_directory, history, *changes)
     async with threads(1) as (run, stack):
         if claimant.members:
             yield ClusterSource(parts, claimant, run, node)

@@ -64,6 +64,7 @@ CATALOG: Final = catalog_row(Table.BUCKET, b""), catalog_row(Table.OBJECT, b"")
 StoredRow = tuple[bytes, bytes]
 Note = Callable[[Callable[[BackupRecord], BackupRecord]], Awaitable[None]]
 """Applies a change to the node's record of its backups."""
+RecordLoss = Callable[[Loss], Awaitable[None]]
 
 
 class Page(NamedTuple):
@@ -239,6 +240,7 @@ class NodeParts:
     hostname: str
     console_directory: str
     history: NodeHistory
+    record_loss: RecordLoss
     note: Note | None = None
     mark_keys_saved: Callable[[frozenset[str]], Awaitable[None]] | None = None
     """Receives the ids of the cluster keys in a complete backup."""
@@ -256,13 +258,14 @@ class LocalSource:
         self._key_ids: frozenset[str] = frozenset()
 
     async def compare(self, address: str, saved: Saved) -> bool:
-        history = self._parts.history
-        if not history.is_behind(address, saved):
+        if not self._parts.history.is_behind(address, saved):
             return False
         # Accepting the loss must cover this backup, also if the clock is behind.
         at_ms = max(saved.made_ms, self._parts.host.clock.now_ms())
         detail = f"{address} holds a newer backup of this node, or of another copy of it"
-        await history.record(Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True))
+        await self._parts.record_loss(
+            Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True)
+        )
         return True
 
     async def begin(self, address: str, mount: str | None) -> None:
@@ -293,7 +296,34 @@ class LocalSource:
             await self._parts.mark_keys_saved(self._key_ids)
 
 
-class SnapshotSource(LocalSource):
+class SnapshotRows:
+    """The part of a `BackupSource` that reads the metadata files which `begin` has opened."""
+
+    _run: InThread
+    _begun: tuple[Metadata, Origin] | None = None
+
+    @property
+    def _state(self) -> tuple[Metadata, Origin]:
+        if self._begun is None:
+            raise BackupFailed("The backup has not begun.")
+        return self._begun
+
+    async def rows(self, start: bytes, end: bytes) -> Page:
+        with _explaining_errors():
+            return await self._run(self._state[0].page, start, end)
+
+    async def current(self, name: bytes) -> list[StoredRow]:
+        return []
+
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        get = self._state[0].rows.get
+        return await self._run(lambda: [position_of(get, block) for block in blocks])
+
+    async def origin(self) -> Origin:
+        return self._state[1]
+
+
+class SnapshotSource(LocalSource, SnapshotRows):
     """A single node at one moment."""
 
     def __init__(
@@ -306,13 +336,6 @@ class SnapshotSource(LocalSource):
     ) -> None:
         super().__init__(parts, claimant, run)
         self._open_metadata, self._read_blocks = open_metadata, read_blocks
-        self._begun: tuple[Metadata, Origin] | None = None
-
-    @property
-    def _state(self) -> tuple[Metadata, Origin]:
-        if self._begun is None:
-            raise BackupFailed("The backup has not begun.")
-        return self._begun
 
     async def begin(self, address: str, mount: str | None) -> None:
         await super().begin(address, mount)
@@ -330,22 +353,8 @@ class SnapshotSource(LocalSource):
         history, losses = parts.history.describe(metadata.rows.sequence, parts.history.losses())
         self._begun = metadata, self._origin(history, [*metadata.damage, *lacking, *losses])
 
-    async def rows(self, start: bytes, end: bytes) -> Page:
-        with _explaining_errors():
-            return await self._run(self._state[0].page, start, end)
-
-    async def current(self, name: bytes) -> list[StoredRow]:
-        return []
-
-    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
-        get = self._state[0].rows.get
-        return await self._run(lambda: [position_of(get, block) for block in blocks])
-
     async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
         return await self._read_blocks(blocks)
-
-    async def origin(self) -> Origin:
-        return self._state[1]
 
 
 @contextlib.contextmanager
@@ -381,7 +390,9 @@ def _check_markers(host: Host, config: Config) -> None:
             )
 
 
-def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThread) -> NodeHistory:
+def _stopped_history(
+    host: Host, config: Config, rows: ExaminedStore, run: InThread
+) -> tuple[NodeHistory, RecordLoss]:
     """This blocks. The losses include those that the node will record when it starts."""
     files, directory, now_ms = host.files, config.metadata_dir, host.clock.now_ms()
     losses = list(read_losses(files, directory, now_ms))
@@ -401,7 +412,7 @@ def _stopped_history(host: Host, config: Config, rows: ExaminedStore, run: InThr
             await run(record_loss, files, directory, loss)
         losses.append(loss)
 
-    return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses, record)
+    return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses), record
 
 
 def _check_stopped_layout(history: LayoutHistory | None, key: NodeKey) -> None:
@@ -460,7 +471,7 @@ async def stopped_node(
         async def read_blocks(wanted: Sequence[BlockHash]) -> list[StoredBlock | None]:
             return await run(lambda: list(map(read, wanted)))
 
-        history = await run(_stopped_history, host, config, metadata.rows, run)
-        parts = NodeParts(host, config, key, hostname, console_directory, history)
+        history, record = await run(_stopped_history, host, config, metadata.rows, run)
+        parts = NodeParts(host, config, key, hostname, console_directory, history, record)
         claimant = await run(claimant_of, host, config, key, metadata.rows.manifest.store_id)
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

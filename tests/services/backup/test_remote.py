@@ -44,7 +44,7 @@ async def test_a_command_backs_up_the_node_and_learns_what_it_has_lost():
     async with serving(host) as (node, server):
 
         async def back_up():
-            async with remote.running_node(Client(server.handle)) as source:
+            async with remote.running_node(host, Client(server.handle)) as source:
                 return (await create(host, source, LOCATION, ignore)).generation
 
         await node.put(**OBJECTS)
@@ -61,13 +61,7 @@ async def test_a_command_backs_up_the_node_and_learns_what_it_has_lost():
 
 
 @simulated
-async def test_a_command_or_node_of_an_older_release_is_refused():
-    async def older_node(request):
-        raise InvalidArgument("This is not a valid backup request.")
-
-    with pytest.raises(BackupFailed, match="older version than this command"):
-        async with remote.running_node(Client(older_node)):
-            pass
+async def test_a_command_of_an_older_release_is_refused():
     async with serving(SimHost()) as (node, server):
         with pytest.raises(BackupFailed, match="different versions"):
             await server.handle([None, "open"])
