@@ -64,13 +64,15 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
     ] or [replace(place, problem=f"The first backup into {place.path} has not finished.")]
 
 
-async def _at_friend(text: str, typed: str | None) -> tuple[Location, bool]:
+async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, bool]:
     """Return the location for a recovery code, and whether it shows an earlier state."""
     from garage_lite.services.backup.passphrase import normal_passphrase
     from garage_lite.services.friends.codes import decode_recovery
     from garage_lite.services.friends.recovery import recover
 
-    code, passphrase = decode_recovery(text), typed and normal_passphrase(typed)
+    code = decode_recovery(text)
+    code = replace(code, before_us=access.before_us or code.before_us)
+    passphrase = access.passphrase and normal_passphrase(access.passphrase)
     found = await recover(code, passphrase or "", Host().entropy)
     location = Location(code.address, passphrase, encrypt=True, connect=found.connect)
     return location, found.earlier_ms is not None
@@ -161,7 +163,7 @@ class BackupSearch:
         from garage_lite.services.backup.passphrase import normal_passphrase
 
         if access.recovery_code is not None:
-            yield (await _at_friend(access.recovery_code, access.passphrase))[0]
+            yield (await _at_friend(access.recovery_code, access))[0]
             return
         async with contextlib.AsyncExitStack() as stack:
             address = normal_address(backup.path) if backup.is_offsite else backup.path
@@ -180,7 +182,7 @@ class BackupSearch:
         """Like `read_generations`, at the place of `backup`. Raises Refused."""
         try:
             if access.recovery_code is not None:
-                location, is_earlier = await _at_friend(access.recovery_code, access.passphrase)
+                location, is_earlier = await _at_friend(access.recovery_code, access)
                 found = await read_generations(FoundBackup(location.address), location)
                 return [replace(each, is_earlier=is_earlier) for each in found]
             async with self.located(backup, access) as location:

@@ -407,3 +407,60 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             expect_restored(page)
             assert download(box, app_key) == CONTENT
             assert len(json.loads(box.cli("json-api", "GetClusterLayout"))["roles"]) == 1
+
+
+def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
+    (tmp_path / "usb").mkdir()
+    with (
+        running_box(tmp_path / "guest", usb_disk(tmp_path / "usb")) as (guest_box, guest_machine),
+        running_box(tmp_path / "host") as (host_box, host_machine),
+        opened(browser) as (guest, guest_watched),
+        opened(browser) as (host, host_watched),
+    ):
+        guest_watched.tolerated = host_watched.tolerated = ["400 (Bad Request)"]
+        for page, box in ((guest, guest_box), (host, host_box)):
+            box.set_up(finish=True)
+            log_in(page, box, PASSWORD)
+            page.get_by_role("link", name="Backups", exact=True).click()
+        store(guest_box)
+        press(host, "Invite a friend")
+        host.locator("dialog [name=name]").fill("anna")
+        host.locator("dialog [name=space]").fill("0.004")  # A second copy would not fit.
+        schedule(host)
+        code = host.locator("dialog code").inner_text()
+        press(host, "Done")
+        press(guest, "Enter a friend’s code")
+        guest.locator("dialog [name=code]").fill(code)
+        guest.locator("dialog [name=name]").fill("ben")
+        guest.get_by_label("bring the first copy").check()
+        schedule(guest)
+        expect(guest.locator("dialog")).to_have_count(0, **SLOW)
+
+        host_machine.plug(guest_machine.unplug("sdb"))
+        press(host, "Import from a disk")
+        expect(host.get_by_role("radio", name="WD Elements")).to_be_checked()
+        schedule(host)
+        expect(host.locator("dialog [role=alert]")).to_contain_text("no encrypted backup", **SLOW)
+        look(host, "friend-import")
+        assert host_machine.disks["sdb"].mounted is None
+
+        guest_machine.plug(host_machine.unplug("sdb"))
+        press(guest, "Set up backups")
+        expect(guest.get_by_role("radio", name="WD Elements")).to_be_checked()
+        schedule(guest)
+        passphrase = read_and_confirm_the_sheet(guest)
+        expect(guest.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+        turn_off(guest, guest.get_by_role("article", name="garage-lite-backups"))
+
+        host_machine.plug(guest_machine.unplug("sdb"))
+        schedule(host)
+        expect(host.get_by_text("The import is complete")).to_be_visible(**SLOW)
+        until(lambda: host_machine.disks["sdb"].mounted is None)
+
+        press(guest, "Back up there")
+        schedule(guest)
+        guest.get_by_label("Passphrase", exact=True).fill(passphrase)
+        schedule(guest)
+        expect(guest.locator(".sheet")).to_contain_text("GLR1-", **SLOW)
+        guest.keyboard.press("Escape")
+        expect(guest.get_by_text("History: 2 backups")).to_be_visible(**SLOW)

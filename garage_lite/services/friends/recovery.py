@@ -20,6 +20,7 @@ from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys, WrappedKey
@@ -35,7 +36,7 @@ from garage_lite.services.backup.repository.root import (
 from garage_lite.services.friends.backend import FriendBackend
 from garage_lite.services.friends.codes import RecoveryCode, network_key
 from garage_lite.services.friends.link import FriendLink, Links, dial
-from garage_lite.services.friends.protocol import LATEST_US, Hello, Version
+from garage_lite.services.friends.protocol import LATEST_US, VAULT_DAYS, Hello, Version
 from garage_lite.services.friends.record import key_pair
 
 _UNUSABLE, _LOCKED, _OPENED = 1, 2, 3
@@ -186,6 +187,15 @@ async def recover(
     """Choose a state, and return the way to read it. Raises BackupFailed."""
     async with connected(code, entropy, on_wait) as backend:
         state = await choose_state(backend, passphrase, code.before_us, at_ms)
+    if state.root is None and code.before_us:
+        raise BackupFailed(
+            coded(
+                "friend.too_early",
+                "Your friend's box has no state of the backup from before that time. It keeps each"
+                " one for {days} days after it was replaced.",
+                days=VAULT_DAYS,
+            )
+        )
 
     @contextlib.asynccontextmanager
     async def connect() -> AsyncIterator[Backend]:

@@ -8,6 +8,7 @@
                                 {"address", "accessKeyId", "secretAccessKey", "region"}
     POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
     POST /api/backup/off        {"password", "destination"}; also unmounts its disk
+    POST /api/backup/import     {"password", "name", "volume"}: a friend's backup from a disk
 
 The lists are empty without the privileged service.
 """
@@ -16,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import re
 from collections.abc import Iterator
 from typing import Any, Final
@@ -38,6 +40,9 @@ from garage_lite.web.console.handlers.login import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
 
+log = logging.getLogger(__name__)
+
+IMPORT_POLL_SECONDS: Final = 2
 ENCRYPTED_SUFFIX: Final = "-encrypted"
 """Ends the folder on a disk, so that the disk can still hold an earlier, unencrypted backup."""
 
@@ -173,7 +178,9 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
     for entry in status["destinations"]:
         if (address := entry["destination"]) not in before:
             ctx.audited["folder"] = address
-            sheet = None if entry["isPassphraseConfirmed"] else await _sheet(ctx, address)
+            # A friend's sheet also has the recovery code, which the owner has not seen yet.
+            is_known = entry["isPassphraseConfirmed"] and not address.startswith(FRIEND_PREFIX)
+            sheet = None if is_known else await _sheet(ctx, address)
             return as_json({"destination": address, "sheet": sheet})
     return as_json({})
 
@@ -188,14 +195,19 @@ def _server(ctx: RequestContext, fields: dict[str, Any]) -> dict[str, Any]:
     return {"destination": address} | {name: text for name, text in typed.items() if text}
 
 
+async def _attach(ctx: RequestContext, id: str) -> Any:
+    privileged = ctx.console.require_privileged()
+    for volume in await privileged.volumes():
+        if volume.id == id and await _holds_data(ctx, volume):
+            raise AdminError("InvalidRequest", ctx.t("backup.holds_data"))
+    return await privileged.call("attach_volume", volume=id)
+
+
 async def _prepare(ctx: RequestContext, fields: dict[str, Any], encrypt: bool) -> str:
     """Mount the chosen disk if there is one, and return the folder. Raises Refused, AdminError."""
     privileged = ctx.console.require_privileged
     if "volume" in fields:
-        for volume in await privileged().volumes():
-            if volume.id == fields["volume"] and await _holds_data(ctx, volume):
-                raise AdminError("InvalidRequest", ctx.t("backup.holds_data"))
-        done = await privileged().call("attach_volume", volume=fields["volume"])
+        done = await _attach(ctx, fields["volume"])
     elif "disk" in fields:
         typed = str(fields.get("confirmation", "")).strip().lower()
         name = typed if str(fields["disk"]).partition("-")[0] == typed else ""
@@ -213,11 +225,10 @@ async def _prepare(ctx: RequestContext, fields: dict[str, Any], encrypt: bool) -
 
 
 async def _detach_others(ctx: RequestContext) -> None:
-    """Unmount the backup disks that are no destinations. Raises Refused."""
+    """Unmount the backup disks that are not in use. Raises Refused."""
+    keep = ",".join(sorted({*_attached(ctx), *ctx.console.carried_disks}))
     try:
-        await ctx.console.require_privileged().call(
-            "detach_volumes", keep=",".join(sorted(_attached(ctx)))
-        )
+        await ctx.console.require_privileged().call("detach_volumes", keep=keep)
     except Refused as refused:
         if refused.code != "absent":
             raise
@@ -262,10 +273,60 @@ async def switch_off(ctx: RequestContext) -> web.StreamResponse:
     return as_json({})
 
 
+async def import_disk(ctx: RequestContext) -> web.StreamResponse:
+    fields, disks = await ctx.json(), ctx.console.carried_disks
+    await require_password(ctx, str(fields.get("password", "")))
+    volume = str(fields.get("volume"))
+    with _explaining_refusals(ctx):
+        async with ctx.console.backup_lock:
+            try:
+                folder = await _carried_folder(ctx, (await _attach(ctx, volume))["path"])
+                request = {"name": fields.get("name"), "folder": folder}
+                friend = await operations.call(ctx.node.admin, "ImportFriendBackup", request)
+            except AdminError:
+                with contextlib.suppress(Refused):  # the first error is the one to report
+                    await _detach_others(ctx)
+                raise
+            if volume not in disks:
+                disks[volume] = asyncio.create_task(_detach_after_imports(ctx, volume))
+    ctx.audited["name"] = friend["name"]
+    return as_json(friend)
+
+
+async def _carried_folder(ctx: RequestContext, parent: str) -> str:
+    """Return the one encrypted backup of another node on an attached volume. Raises AdminError."""
+    try:
+        names = await asyncio.to_thread(ctx.console.files.names, parent)
+    except OSError as error:
+        raise bad_request(f"{parent} can't be read: {error.strerror}.") from error
+    own = ctx.node.admin.facts.node.hex()[:16]
+    found = [n[:-1] for n in names if n.endswith(f"{ENCRYPTED_SUFFIX}/") and not n.startswith(own)]
+    if len(found) != 1:
+        problem = "friends.disk_several" if found else "friends.disk_none"
+        raise AdminError("InvalidRequest", ctx.t(problem, folder=BACKUPS))
+    return f"{parent}/{found[0]}"
+
+
+async def _detach_after_imports(ctx: RequestContext, volume: str) -> None:
+    console = ctx.console
+    try:
+        while volume in console.carried_disks:
+            await asyncio.sleep(IMPORT_POLL_SECONDS)
+            async with console.backup_lock:
+                friends = await operations.call(ctx.node.admin, "ListFriends", {})
+                if not any(each["import"] and each["import"]["isRunning"] for each in friends):
+                    del console.carried_disks[volume]
+                    await _detach_others(ctx)
+    except (AdminError, Refused) as error:
+        console.carried_disks.pop(volume, None)
+        log.warning("The disk with a friend's backup stays mounted: %s", error.message)
+
+
 ROUTES: Final = (
     Route("GET", "/api/backup/places", places),
     Route("GET", "/api/backup/disks", list_disks),
     Route("POST", "/api/backup/schedule", set_schedule),
     Route("POST", "/api/backup/sheet", show_sheet),
     Route("POST", "/api/backup/off", switch_off),
+    Route("POST", "/api/backup/import", import_disk),
 )

@@ -123,6 +123,8 @@ class Console:
         """Held while an update is being received or installed."""
         self.backup_lock = asyncio.Lock()
         """Held while a destination of the scheduled backups changes."""
+        self.carried_disks: dict[str, asyncio.Task[None]] = {}
+        """For each volume with a friend's backup, the task that unmounts it after the import."""
         self.staged_package = StagedPackage(files, directory)
         """The location where a new package waits for the privileged service to install it."""
         self.verified_version = ""

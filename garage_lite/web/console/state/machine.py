@@ -104,6 +104,8 @@ class BackupAccess:
     region: str | None = None
     recovery_code: str | None = None
     """What reaches a friend's box."""
+    before_us: int = 0
+    """If not 0, what the friend's box has received since this time is ignored."""
 
 
 @dataclass(frozen=True, slots=True)

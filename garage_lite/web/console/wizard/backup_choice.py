@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from html import escape
 from typing import Final
 
@@ -50,7 +51,9 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             access = BackupAccess(credentials=key, region=plain(fields.get("region", "")) or None)
             found = [FoundBackup(address)]
         elif choice == FRIEND:
-            access = BackupAccess(recovery_code=fields.get("code", ""))
+            if (before_us := _time_us(fields.get("before", ""))) is None:
+                return await _page(ctx, ctx.t("friends.before_wrong"), fields)
+            access = BackupAccess(recovery_code=fields.get("code", ""), before_us=before_us)
             found = [FoundBackup(FRIEND_PREFIX)]
         elif choice == OTHER:
             if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
@@ -74,6 +77,17 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
     if found[0].problem:
         return await _page(ctx, ctx.message(found[0].problem), fields)
     return await proceed(ctx, found, access)
+
+
+def _time_us(text: str) -> int | None:
+    """Parse a time, which is in UTC by default. Return 0 if it is empty, or None if invalid."""
+    if not (text := trim(text)):
+        return 0
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    return max(1, int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * 1_000_000))
 
 
 @step("storage")
@@ -114,12 +128,17 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
         return field(name, label, f'{VERBATIM} value="{escape(fields.get(name, ""))}"', hint=hint)
 
     secret = field("secret", t("key.secret"), 'type="password" autocomplete="off"')
+    before = escape(fields.get("before", ""))
+    time = f'type="datetime-local" value="{before}"'
     return (
         option(OTHER, t("storage.elsewhere"), t("storage.elsewhere_hint"))
         + f'<div class="other">{text("folder", t("storage.folder"))}</div>'
         + option(FRIEND, t("friends.source"), t("friends.source_hint"))
-        + '<div class="friend">'
-        + f"{text('code', t('friends.recovery_code'), t('friends.recovery_hint'))}</div>"
+        + '<div class="friend stack">'
+        + text("code", t("friends.recovery_code"), t("friends.recovery_hint"))
+        + f"<details{' open' * bool(before)}><summary>{escape(t('friends.stolen'))}</summary>"
+        + field("before", t("friends.before"), time, hint=t("friends.before_hint"))
+        + "</details></div>"
         + option(SERVER, t("destination.server"), t("restore.server_hint"))
         + '<div class="server stack">'
         + text("address", t("destination.address"), t("destination.address_hint"))

@@ -1,14 +1,14 @@
 // The friends: boxes that hold this one's backup, or keep theirs here.
-import { change, read, request } from "../../api.js";
+import { change, read, request, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog, Password } from "../../parts/dialog.js";
 import { fromGigabytes } from "../../parts/gigabytes.js";
-import { useJobs } from "../../parts/job.js";
+import { Job, useJobs } from "../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { bytes, dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Check, VERBATIM } from "../transfer/server.js";
-import { IntervalField } from "./backup/add.js";
+import { diskTitle, IntervalField, volumeFacts } from "./backup/add.js";
 import { RecoverySheet } from "./backup/sheet.js";
 import { fetchStatus, titleOf } from "./backup/summary.js";
 
@@ -45,12 +45,42 @@ function usage(where, { used, space, lastRunAt }) {
   return html`<dt>${t(where)}</dt><dd>${amount}${lastRunAt && ` · ${t("friends.last_run", { when: dateTime(lastRunAt) })}`}</dd>`;
 }
 
-const Friend = ({ name, state, expiresAt, here, there, isScheduled, open }) => html`<article class="stack transfer" aria-label=${name}>
+const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carried, open }) => html`<article class="stack transfer" aria-label=${name}>
   <div class="spread"><h3>${name}</h3><${Tag} kind=${KINDS[state]}>${t(`friends.state_${state}`)}<//></div>
   ${state === "invited" && html`<p class="soft small-text">${t("friends.until", { when: dateTime(expiresAt) })}</p>`}
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
+  ${carried && html`<${ImportJob} ...${carried} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
+    ${here && !here.lastRunAt && !carried?.isRunning && html`<button class="button small" onClick=${() => open(ImportDialog)}>${t("friends.import")}</button>`}
     <button class="button small" onClick=${() => open(RemoveDialog)}>${t("friends.remove")}</button></div></article>`;
+
+const ImportJob = ({ isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
+  status=${!isRunning && !error && t("friends.imported")}
+  progress=${isRunning && { label: t("friends.import"), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
+
+/** Imports the first copy of a friend's backup, from a disk or from a folder. */
+function ImportDialog({ friend: { name }, close, next }) {
+  const result = useQuery(() => request("/api/backup/disks"), []);
+  const [picked, setPicked] = useState(null);
+  const volumes = (result.data?.volumes ?? []).filter((each) => !each.holdsData);
+  const volume = picked ?? volumes.find((each) => !each.isCurrent)?.id ?? "";
+  const submit = async ({ folder, password }) => {
+    if (volume) await request("/api/backup/import", { body: { name, volume, password } });
+    else await change("ImportFriendBackup", { name, folder: folder.trim() }, undefined, password);
+    await next(null);
+  };
+  const choice = (id, title, text) => html`<label key=${id} class="choice">
+    <input type="radio" name="place" checked=${id === volume} onChange=${() => setPicked(id)} />
+    <span><strong>${title}</strong><span class="hint">${text}</span></span></label>`;
+  return html`<${FormDialog} title=${t("friends.import")} action=${t("friends.import_start")} close=${close} submit=${submit}>
+    <p class="hint">${t("friends.import_hint", { name })}</p><${QueryResult} result=${result}>${() => null}<//>
+    <fieldset class="stack"><legend class="hidden-text">${t("backup.place")}</legend>
+      ${volumes.map((each) => choice(each.id, diskTitle(each), volumeFacts(each)))}
+      ${choice("", t("storage.folder"), t("storage.elsewhere_hint"))}
+      <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>
+    ${!volume && html`<${Field} label=${t("backup.folder")} name="folder" required ...${VERBATIM} />`}
+    <${Password} autofocus=${false} /><//>`;
+}
 
 const NameField = (attributes) => html`<${Field} label=${t("friends.name")} name="name" required maxlength="40" ...${attributes} />`;
 
@@ -72,19 +102,20 @@ const CodeDialog = ({ invitation: { name, code, addresses, isLocalOnly, expiresA
 /** Schedule a backup to a friend, and return the dialog with its recovery sheet if it is new. */
 async function schedule(friend, fields) {
   const { sheet } = await request("/api/backup/schedule", { body: { ...fields, address: addressOf(friend.name) } });
-  return sheet ? { view: SheetDialog, friend, sheet } : null;
+  return sheet ? { view: SheetDialog, friend, sheet, isTyped: Boolean(fields.passphrase) } : null;
 }
 
 function AddDialog({ close, next }) {
-  const submit = async ({ code, name, space, password }) => {
+  const submit = async ({ code, name, space, isCarried, password }) => {
     const friend = await change("AddFriend", { code, name, space: fromGigabytes(space) }, undefined, password);
-    if (!friend.there) return next(null);
+    if (!friend.there || isCarried) return next(null);
     return next(await schedule(friend, { password, intervalSeconds: DAY }).catch((failure) => ({ view: ScheduleDialog, friend, failure })));
   };
   return html`<${FormDialog} title=${t("friends.add")} action=${t("friends.accept")} close=${close} submit=${submit}>
     <${Field} label=${t("friends.code")} hint=${t("friends.code_hint")} name="code">${(attributes) => html`<textarea ...${attributes} ...${VERBATIM} rows="4" required autofocus />`}<//>
     <${NameField} />
     <${Field} label=${t("friends.return")} hint=${t("friends.return_hint")} name="space" type="number" min="0" step="any" />
+    <${Check} label=${t("friends.carry")} hint=${t("friends.carry_hint")} name="isCarried" />
     <${Password} autofocus=${false} /><//>`;
 }
 
@@ -107,8 +138,8 @@ function ScheduleDialog({ friend, failure, close, next }) {
     <${IntervalField} /><${Password} /><//>`;
 }
 
-function SheetDialog({ friend, sheet, close }) {
-  const entry = { destination: addressOf(friend.name), kind: "friend", isPassphraseConfirmed: false };
+function SheetDialog({ friend, sheet, isTyped, close }) {
+  const entry = { destination: addressOf(friend.name), kind: "friend", isPassphraseConfirmed: isTyped };
   return html`<${RecoverySheet} entry=${entry} title=${titleOf(entry)} dialog=${{ sheet }} close=${close} reload=${() => null} />`;
 }
 

@@ -11,6 +11,9 @@ const INTERVALS = [3600, 6 * 3600, DAY, 7 * DAY];
 const FOLDER = "folder";
 const SERVER = "server";
 
+export const diskTitle = ({ model, kind, name }) => `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
+export const volumeFacts = ({ size, fileSystem, label }) => [bytes(size), fileSystem, sanitizeName(label)].filter(Boolean).join(" · ");
+
 export const IntervalField = ({ seconds: current = DAY }) => html`
   <${Field} label=${t("backup.interval")} name="interval">${(attributes) => html`<select ...${attributes}>
     ${[...new Set([...INTERVALS, current])].sort((a, b) => a - b).map((seconds) => html`
@@ -64,13 +67,12 @@ export function AddDialog({ close, added }) {
   const choice = (id, title, text, tag, disabled) => html`<label key=${id} class="choice">
     <input type="radio" name="place" checked=${id === chosen} disabled=${disabled} onChange=${() => setPicked(id)} />
     <span><strong>${title}</strong><span class="hint">${text}</span>${tag && html`<br />${tag}`}</span></label>`;
-  const title = ({ model, kind, name }) => `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
   return html`<${FormDialog} title=${t("destination.where")} action=${t(disk ? "backup.format" : "save")} danger=${Boolean(disk)} close=${close} submit=${submit}>
     <${QueryResult} result=${result}>${() => null}<//>
     ${(result.data || result.error) && html`<fieldset class="stack"><legend class="hidden-text">${t("backup.place")}</legend>
-      ${volumes.map((each) => choice(each.id, title(each), [bytes(each.size), each.fileSystem, sanitizeName(each.label)].filter(Boolean).join(" · "),
+      ${volumes.map((each) => choice(each.id, diskTitle(each), volumeFacts(each),
         html`<${Tag} kind=${obstacle(each) ? "warn" : "good"}>${t(obstacle(each) || "backup.kept")}<//>`, Boolean(obstacle(each))))}
-      ${disks.map((each) => choice(each.id, title(each), [bytes(each.size), sanitizeName(each.holds)].filter(Boolean).join(" · "),
+      ${disks.map((each) => choice(each.id, diskTitle(each), [bytes(each.size), sanitizeName(each.holds)].filter(Boolean).join(" · "),
         html`<${Tag} kind=${each.state === "full" ? "bad" : "warn"}>${t(each.state === "full" ? "disk.erases" : "backup.empty")}<//>`))}
       ${choice(FOLDER, t("storage.folder"), t("storage.elsewhere_hint"))}
       ${choice(SERVER, t("destination.server"), t("destination.server_hint"))}
