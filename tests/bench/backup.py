@@ -3,11 +3,14 @@
     python -m tests.bench.backup DIRECTORY cpu --megabytes 1000
     python -m tests.bench.backup DIRECTORY link --megabytes 400
     python -m tests.bench.backup DIRECTORY scale --objects 100000 1000000
+    python -m tests.bench.backup DIRECTORY busy cluster --objects 10000
 
 cpu     a first backup and a full restore of 200 KB objects take at most restic's CPU time
 link    a backup to a friend over 200 ms and 50 Mbps uses 85 % of the link
 scale   the node stays within 128 MiB, and the time grows linearly; and a run after 1 % of the
         objects changed sends at most 1.3 times their bytes, plus 5 MB
+busy    the node's memory with 100 large uploads at once, without and with a backup
+cluster the time and memory of a backup by one of three nodes
 
 DIRECTORY must not exist, and is removed afterwards.
 """
@@ -22,6 +25,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from garage_lite.config import load
@@ -32,6 +36,8 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.report import AnonymousPeak, Processes
+from tests.cluster.load import BUCKET, ask, client_of
+from tests.cluster.processes import process_cluster
 from tests.core.store.world import Bytes
 from tests.process import PROGRAM, NodeProcess, free_ports
 from tests.waiting import until
@@ -229,8 +235,53 @@ def scale(directory, asked):
             shutil.rmtree(path)
 
 
+def s3_load(node, key, *options):
+    """Run tests.bench.s3 against a node, and print its report."""
+    settings = {"AWS_ACCESS_KEY_ID": key.access_key, "AWS_SECRET_ACCESS_KEY": key.secret_key}
+    where = f"--endpoint={node.endpoint}", f"--pid={node.process.pid}", "--bucket=load"
+    command = [sys.executable, "-m", "tests.bench.s3", *where, *options]
+    subprocess.run(command, env=os.environ | settings, check=True)
+
+
+def under_load(directory, asked):
+    node = new_node(directory / "node")
+    fill(node, range(asked.objects[0]), SMALL_BYTES)
+    with started(node):
+        key = node.create_key("bench")
+        s3_load(node, key, "--phases=uploads")
+        # The limit keeps the backup's buffers full for as long as the uploads take.
+        words = backup(node, "schedule", directory / "backup", "--encrypt", "--bandwidth=2M")
+        subprocess.run(words, env=os.environ | PASSPHRASES, stdout=subprocess.DEVNULL, check=True)
+        until(lambda: any((directory / "backup").glob("packs/*/*")), 3600)
+        s3_load(node, key, "--phases=uploads")
+        assert node.asked("GetBackupStatus")["destinations"][0]["state"] == "running"
+
+
+def in_cluster(directory, asked):
+    with process_cluster(directory) as cluster:
+        cluster.start()
+        node = cluster.nodes[0]
+        assert ask(node, cluster.key, "PUT").status == 200
+
+        def put_some(first):
+            with contextlib.closing(client_of(node, cluster.key)) as client:
+                for number in range(first, asked.objects[0], 16):
+                    body = os.urandom(SMALL_BYTES)
+                    assert client.call("PUT", BUCKET, str(number), body=body).status == 200
+
+        with ThreadPoolExecutor(16) as threads:
+            list(threads.map(put_some, range(16)))
+        scheduled_backup(node, directory / "backup")
+
+
 def main():
-    loads = {"cpu": compare_cpu, "link": use_link, "scale": scale}
+    loads = {
+        "cpu": compare_cpu,
+        "link": use_link,
+        "scale": scale,
+        "busy": under_load,
+        "cluster": in_cluster,
+    }
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
