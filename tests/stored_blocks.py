@@ -86,3 +86,17 @@ def pack_bytes(directory):
         with suppress(FileNotFoundError):
             total += path.stat().st_blocks * 512
     return total
+
+
+def file_contents(directory):
+    """Return the content of every file below a directory, by path.
+
+    A running node renames its sequence file and its temporary files at any moment.
+    """
+    found = {}
+    for folder, _, names in os.walk(directory):
+        for path in filter(Path.is_file, (Path(folder, name) for name in names)):
+            with suppress(FileNotFoundError):
+                found[path] = path.read_bytes()
+    assert found, f"{directory} has no files"
+    return found

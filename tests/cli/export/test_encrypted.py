@@ -9,6 +9,7 @@ from garage_lite.services.export.paths import STATE_DIRECTORY
 from tests.cli.export.running_node import export, running  # noqa: F401
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents
+from tests.stored_blocks import file_contents
 
 SECRET, PUBLIC = noise("secret", 24).hex().encode(), noise("public", 24).hex().encode()
 SSE = {"ServerSideEncryption": "AES256"}
@@ -21,8 +22,7 @@ def marked(marker, size):
 
 
 def holders(directory, marker):
-    found = (path for path in directory.rglob("*") if path.is_file())
-    return [str(path) for path in found if marker in path.read_bytes()]
+    return [str(path) for path, content in file_contents(directory).items() if marker in content]
 
 
 def fill(s3, bucket, marker, options):

@@ -23,6 +23,7 @@ from garage_lite.core.store.objects.sse_c import (
 from garage_lite.system import SystemEntropy
 from tests.core.store.objects.customer_keys import ENCRYPTION, KEY, OTHER
 from tests.core.store.world import BLOCK, World, pattern
+from tests.stored_blocks import file_contents
 
 DATA = DataId(bytes(16))
 
@@ -102,7 +103,7 @@ async def test_encrypted_objects_are_read_with_their_key_alone(w: World, size: i
 
 
 def everything_in(directory: Path) -> bytes:
-    return b"".join(path.read_bytes() for path in directory.rglob("*") if path.is_file())
+    return b"".join(file_contents(directory).values())
 
 
 async def test_nothing_of_the_content_or_the_key_is_stored(tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 
 from tests.core.store.world import pattern
+from tests.stored_blocks import file_contents
 from tests.web.s3.handlers.sse_c import (
     KEY,
     NAME,
@@ -108,8 +109,7 @@ async def test_nothing_of_the_plain_bytes_reaches_the_disk(w: S3World) -> None:
     etag = (await put_part(w, upload, 1, content, KEY)).headers["etag"]
     await w.call("PUT", "/bucket/small", body=content[:64], headers=KEY)
     await complete(w, upload, [etag])
-    stored = [path.read_bytes() for path in w.directory.rglob("*") if path.is_file()]
-    assert stored
+    stored = file_contents(w.directory).values()
     for secret in (content[:16], b"k" * 32, base64.b64encode(b"k" * 32)):
         assert not any(secret in one for one in stored)
 
