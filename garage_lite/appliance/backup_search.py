@@ -74,7 +74,13 @@ async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, bool]:
     code = replace(code, before_us=access.before_us or code.before_us)
     passphrase = access.passphrase and normal_passphrase(access.passphrase)
     found = await recover(code, passphrase or "", Host().entropy)
-    location = Location(code.address, passphrase, encrypt=True, connect=found.connect)
+    location = Location(
+        code.address,
+        passphrase,
+        encrypt=True,
+        connect=found.connect,
+        is_compromised=found.is_compromised,
+    )
     return location, found.earlier_ms is not None
 
 
@@ -184,7 +190,10 @@ class BackupSearch:
             if access.recovery_code is not None:
                 location, is_earlier = await _at_friend(access.recovery_code, access)
                 found = await read_generations(FoundBackup(location.address), location)
-                return [replace(each, is_earlier=is_earlier) for each in found]
+                return [
+                    replace(each, is_earlier=is_earlier, is_compromised=location.is_compromised)
+                    for each in found
+                ]
             async with self.located(backup, access) as location:
                 return await read_generations(backup, location)
         except GarageLiteError as error:

@@ -37,6 +37,7 @@ from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.listing import generations_json
 from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.opening import NoBackup, describe
 from garage_lite.services.backup.remote import running_node
 from garage_lite.services.backup.repository.backend import DestinationFull
@@ -121,6 +122,12 @@ async def _create(
 
     async def run(*, prune_first: bool) -> tuple[Location, Created, list[str]]:
         async with _source(context, host) as source:
+            if isinstance(source, OlderNodeSource):
+                print_warning(
+                    "The running node is an older version, which can't use a backup that this"
+                    " command has written. Restart it with this version, or its scheduled runs"
+                    " into the same folder will fail."
+                )
             if prune_first:
                 await set_retention(host, location, source.claimant, retention)
             created = await create(

@@ -167,7 +167,13 @@ async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Locati
             " generation. Using the state that the friend's box received at"
             f" {format_time(format_date(found.earlier_ms))}."
         )
-    return Location(code.address, passphrase, encrypt=True, connect=found.connect)
+    return Location(
+        code.address,
+        passphrase,
+        encrypt=True,
+        connect=found.connect,
+        is_compromised=found.is_compromised,
+    )
 
 
 async def _is_encrypted(host: Host, location: Location) -> bool | None:

@@ -17,6 +17,7 @@ from garage_lite.units import format_size
 LOG_SECONDS: Final = 10
 """Interval of the progress lines when stderr is not a terminal."""
 _PHASES: Final = {
+    "connect": "Waiting for the destination",
     "snapshot": "Taking and checking a snapshot",
     "metadata": "Copying metadata",
     "blocks": "Copying blocks",

@@ -41,7 +41,7 @@ class Api:
         """Call an operation and return its JSON result.
 
         Raises CommandFailed with the error's code and message, preceded by the operation's name if
-        `named`. Unless `verbatim`, an unknown operation is attributed to the node's version.
+        `named`. Unless `verbatim`, an unknown operation or field is blamed on the node's version.
         """
         from garage_lite.core.wire.mux import PeerFailed, missing_operation
 
@@ -50,6 +50,8 @@ class Api:
         except PeerFailed as error:
             is_missing = error.code == "NoSuchEndpoint" and not verbatim
             message = missing_operation(operation) if is_missing else error.message
+            if "has unknown fields" in message and not verbatim:
+                message += ". The node is older than this command: update it and restart it."
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""
             raise CommandFailed(f"{prefix}{shown}: {message}") from error

@@ -66,7 +66,7 @@ class Progress(NamedTuple):
     """The progress of a backup, a verification or a restore."""
 
     phase: str
-    """One of snapshot, metadata, blocks, cleanup, verify and restore."""
+    """One of connect, snapshot, metadata, blocks, cleanup, verify and restore."""
     done: int = 0
     total: int = 0
     """The number of blocks or metadata pieces in this phase, or 0 if it is unknown."""

@@ -12,6 +12,8 @@ from typing import Final
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model import rowkeys
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.services.backup.export_source import WHERE, CopiedRows, open_rows
@@ -40,9 +42,18 @@ class Page:
 
 
 async def list_buckets(repository: Repository, generation: Generation) -> dict[BucketId, list[str]]:
-    """Return the names of each bucket. Raises ExportFailed or GarageLiteError."""
+    """Return the names of each bucket, except friends'. Raises ExportFailed or GarageLiteError."""
     async with open_rows(repository, generation) as rows:
-        return await in_thread(bucket_names, rows)
+        return await in_thread(_own_bucket_names, rows)
+
+
+def _own_bucket_names(rows: Rows) -> dict[BucketId, list[str]]:
+    names = bucket_names(rows)
+    for bucket in list(names):
+        value = rows.get(rowkeys.catalog_row(Table.BUCKET, bucket))
+        if value and is_guest_bucket(Bucket.decode(bucket, value)):
+            del names[bucket]
+    return names
 
 
 async def list_folder(

@@ -252,6 +252,7 @@ class Copy:
         finally:
             await cancel_and_wait(*(task for _, _, task in reads))
         await self._writer.flush()
+        self._advance(0)
         await self._scratch.query("DROP TABLE wanted")
         if not is_whole:
             await self._steps(self._staging.resolve(ALL_OBJECTS, 0, check_blocks=True))

@@ -30,7 +30,7 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.health.backups import STATE_NAMES, Progress
+from garage_lite.core.health.backups import STATE_NAMES, BackupRecord, Progress
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
@@ -112,6 +112,8 @@ class Filling:
                 await self._write_rows(store, replica)
             if generation.members:
                 await self._start_cluster(replica, state)
+            if self._repository.location.is_compromised:
+                await self._end_offsite_backups(state)
             async with self._open_blocks(store, replica, state) as blocks:
                 is_resumed = await self._skip_present(store)
                 await self._copy_blocks(blocks)
@@ -251,6 +253,16 @@ class Filling:
             replica, self._host.clock, node, Parameters(1), Consistency.CONSISTENT, None
         )
         await layout.use_single_node(await self._repository.run(capacity))
+
+    async def _end_offsite_backups(self, state: NodeState) -> None:
+        """The intruder could read whatever the restored node added to them."""
+        folders = (each for each in BackupRecord.load(state.get).destinations if each.is_folder)
+        await state.set_together(BackupRecord(tuple(folders)).rows())
+        self._plan.notes.append(
+            "Off-site backups are now turned off, because an intruder may have their passphrases."
+            " Replace the console's password, access keys and tokens. Then remove your friends,"
+            " pair again under new names, and choose new S3 destinations."
+        )
 
     # --- blocks
 

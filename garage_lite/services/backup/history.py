@@ -23,9 +23,9 @@ from garage_lite.services.backup.repository.root import Generation
 
 RESTORED_STATE: Final = "restored backup"
 ADVICE: Final = (
-    "See `garage-lite loss list`. Restore what you need first, or keep this backup and choose"
-    " another destination. After `garage-lite loss accept --yes`, complete runs replace its"
-    " generations as its retention policy says"
+    "See `garage-lite loss list`. Restore what you need first. Runs into every destination stay"
+    " incomplete until `garage-lite loss accept --yes`, and then replace older generations as the"
+    " retention policy says. To keep a backup as it is, choose another destination"
 )
 UNREADABLE_ADVICE: Final = (
     "Backups stay incomplete while an unreadable object or version is listed, also after a loss is"

@@ -51,6 +51,8 @@ class Location:
     """Opens the backend of a friend's box."""
     limits: Sequence[Limit] = ()
     """Further limits for writing, which the backup shares with other traffic of the node."""
+    is_compromised: bool = False
+    """Whether an intruder may have the secrets of the node that made the backup."""
 
     @property
     def is_folder(self) -> bool:

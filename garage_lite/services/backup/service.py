@@ -460,7 +460,7 @@ class BackupService:
         if address in self._to_verify:
             return self._verification_job(address, sample=False)
         if address is not None:
-            self._begin(address, "snapshot")
+            self._begin(address, "snapshot" if address.startswith("/") else "connect")
             work, finish = partial(self._back_up, address), partial(self._end_backup, address)
             return Job("Backup", work, finish, progress=self._progress_text, sample=self._share)
         for each in self.record.destinations:

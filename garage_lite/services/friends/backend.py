@@ -22,7 +22,7 @@ from garage_lite.core.wire.send_queue import BULK
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.pack import name_in
 from garage_lite.services.friends import protocol
-from garage_lite.services.friends.link import FriendLink, Links, NotKnown
+from garage_lite.services.friends.link import FriendLink, Links, NotKnown, is_refusal
 from garage_lite.services.friends.protocol import READ_BYTES_MAX, Selector, Status, Version
 
 if TYPE_CHECKING:
@@ -233,6 +233,11 @@ def no_space(address: str) -> BackupFailed:
 
 def unreachable(address: str, error: Exception) -> BackupFailed:
     why = printable(str(error)[:1000]) or "no answer"
+    if is_refusal(error):
+        return BackupFailed(
+            f"{address} no longer knows this box, perhaps because it was restored from a backup."
+            " Remove the friend and pair again."
+        )
     if isinstance(error, NotKnown):
         return BackupFailed(
             f"{address} does not know this box. Your friend may have removed it, or another device"

@@ -26,7 +26,15 @@ from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.wire.address import Address, Peer
 from garage_lite.core.wire.mux import BUSY, WINDOW_BYTES, PeerFailed, ReceiveBudget
 from garage_lite.services.friends.codes import network_key
-from garage_lite.services.friends.protocol import CALLS_MAX, HELLO, WRITES_MAX, Hello, read_hello
+from garage_lite.services.friends.protocol import (
+    CALLS_MAX,
+    EXPIRED,
+    HELLO,
+    USED,
+    WRITES_MAX,
+    Hello,
+    read_hello,
+)
 
 HELLO_SECONDS: Final = 15.0
 REDIAL_SECONDS_MIN: Final = 1.0
@@ -42,6 +50,11 @@ Greet = Callable[["FriendLink", Hello], Awaitable[Hello]]
 
 class NotKnown(Unreachable):
     """The box at that address does not know this friendship."""
+
+
+def is_refusal(error: Exception | None) -> bool:
+    """Return whether the friend's own box has said that this one is not its friend."""
+    return isinstance(error, PeerFailed) and error.code in (EXPIRED, USED)
 
 
 class FriendLink:
@@ -208,7 +221,8 @@ class Links:
             self._wake.set()
         limit = self._time() + 2 * REDIAL_SECONDS_MAX
         while (link := self.current) is None:
-            left = self._unlinked_at + WAIT_SECONDS - self._time() if self.is_patient else 0
+            may_dial = self.is_patient and not is_refusal(self.error)
+            left = self._unlinked_at + WAIT_SECONDS - self._time() if may_dial else 0
             if (self._failures > failures and left <= 0) or self._time() >= limit:
                 raise self.error or Unreachable("no answer")
             self._changed.clear()

@@ -43,6 +43,9 @@ class Friend:
     last_addresses: tuple[str, ...] = ()
     is_removed: bool = False
     """If so, the record remains only until the bucket is deleted."""
+    last_restore: bytes | None = None
+    """Identifies the node's last restore before the invitation. A later one ends the invitation,
+    because it may have been used after the backup was made."""
 
     @property
     def addresses(self) -> tuple[TcpAddress, ...]:

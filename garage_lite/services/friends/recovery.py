@@ -52,12 +52,15 @@ class State(NamedTuple):
     """When the host received the root."""
     until_us: int = LATEST_US
     is_newest: bool = True
+    is_newest_usable: bool = False
 
 
 class Recovered(NamedTuple):
     connect: Callable[[], AbstractAsyncContextManager[Backend]]
     earlier_ms: int | None
     """If a newer state had to be skipped, the time of the one that was chosen."""
+    is_compromised: bool
+    """Whether the code has a time, or the newest state of the backup is unusable."""
 
 
 @contextlib.asynccontextmanager
@@ -132,14 +135,15 @@ async def choose_state(
         root = None if keys is None else open_root(sealed, keys)
         return (_LOCKED if root is None else _OPENED), root
 
-    best_rank, best = 0, State(None)
+    best_rank, best, is_newest_usable = 0, State(None), False
     until_us = before_us or LATEST_US
     for number, (name, version) in enumerate(await root_versions(backend, before_us)):
         data = version.size and await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
         if data:
             rank, root = await asyncio.to_thread(opened, data)
-            state = State(data, version.time_us, until_us, number == 0)
             made = [each.summary.made_ms for each in root.generations] if root else []
+            is_newest_usable |= number == 0 and bool(made)
+            state = State(data, version.time_us, until_us, number == 0, is_newest_usable)
             is_early = made and (at_ms is None or min(made) <= at_ms)
             if is_early or (rank == _LOCKED and not passphrase):
                 return state
@@ -202,4 +206,5 @@ async def recover(
         async with connected(code, entropy) as backend:
             yield EarlierBackend(backend, state)
 
-    return Recovered(connect, None if state.is_newest else state.time_us // 1000)
+    earlier_ms = None if state.is_newest else state.time_us // 1000
+    return Recovered(connect, earlier_ms, bool(code.before_us) or not state.is_newest_usable)

@@ -25,6 +25,7 @@ from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX
 from garage_lite.node import Node
+from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.mounts import forget_root
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -111,6 +112,8 @@ class Friends:
         if friend.is_removed:
             self._deletions[friend.name] = asyncio.create_task(self._delete_backup(friend))
             return
+        if friend.last_restore != self._node.state.get(RESTORED_STATE):
+            friend = replace(friend, expires_ms=0)
         made = self.by_name[friend.name] = Friendship(friend, self._node, self._hello, self._learn)
         made.tasks.spawn(made.links.run())
 
@@ -251,7 +254,9 @@ class Friends:
             is_renewed = old is not None and old.friend.key is None
             (self._check_space if is_renewed else self._check_new)(name, space)
             secret, seed = (platform.entropy.token(SECRET_BYTES) for _ in range(2))
-            friend = Friend(name, secret, seed, expires_ms=platform.clock.now_ms() + 1000 * seconds)
+            end_ms = platform.clock.now_ms() + 1000 * seconds
+            restore = self._node.state.get(RESTORED_STATE)
+            friend = Friend(name, secret, seed, expires_ms=end_ms, last_restore=restore)
             await self._replace(name, await self._with_space(friend, space))
         own_name = record.suggested_name(hostname)
         return Invitation(key_pair(seed).node, secret, addresses, space, own_name)

@@ -11,6 +11,7 @@ import pytest
 from garage_lite.services.friends import codes, recovery
 from tests.services.backup.machine import BUCKET, Machine, command
 from tests.services.friends.boxes import ENTROPY, wipe
+from tests.stored_blocks import file_contents
 from tests.waiting import until
 
 MARKER = "marker-7f3a9c"
@@ -64,25 +65,33 @@ def test_a_wiped_backup_is_restored_from_the_recovery_code(machines, tmp_path):
         ]
     )
     assert back["objects"] == 0
+    browsed = host.asked("BrowseBackup", {"destination": "friend:anna"})["buckets"]
+    assert [each["names"] for each in browsed] == [[BUCKET]]
 
     asyncio.run(wipe(code))
     guest.wipe()
     assert host.call("GET") and BUCKET.encode() in host.call("GET")
-    for path in host.directory.rglob("*"):
-        assert path.is_dir() or MARKER.encode() not in path.read_bytes(), path
+    for path, content in file_contents(host.directory).items():
+        assert MARKER.encode() not in content, path
 
     assert "passphrase" in with_passphrase("wrong", "backup", "list", code, status=1)
     with_passphrase(passphrase, "export", BUCKET, tmp_path / "out", "--from-backup", code)
     assert {key: (tmp_path / "out" / key).read_bytes() for key in FILES} == FILES
     restored = with_passphrase(passphrase, "backup", "restore", code, "--into", guest.directory)
     assert "Using the state that the friend's box received at" in restored
+    assert "Off-site backups are now turned off" in restored
     guest.start()
+    assert guest.asked("GetBackupStatus")["destinations"] == []
     assert {key: guest.call("GET", key) for key in FILES} == FILES
     until(lambda: guest.asked("ListFriends")[0]["state"] == "online")
     assert guest.asked("GetFriendRecoveryCode", {"name": "ben"}) == {"recoveryCode": code}
 
-    guest.asked("RemoveFriend", {"name": "ben"})
-    assert guest.asked("GetBackupStatus")["destinations"] == guest.asked("ListFriends") == []
+    for box, name in ((guest, "ben"), (host, "anna")):
+        box.asked("RemoveFriend", {"name": name})
+        assert box.asked("GetBackupStatus")["destinations"] == box.asked("ListFriends") == []
+    invitation = host.asked("InviteFriend", {"name": "anna2", "space": 10**7})["code"]
+    assert passphrase not in guest.cli("friend", "add", invitation, "--name", "ben2")
+    guest.cli("backup", "run", "friend:ben2", timeout=120)
 
 
 @pytest.mark.tier("slow")

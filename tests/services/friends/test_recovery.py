@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
-from garage_lite.services.friends import link, recovery
+from garage_lite.services.friends import link, record, recovery
 from garage_lite.services.friends.protocol import LATEST_US
 from tests.services.friends.boxes import (
     ENTROPY,
@@ -92,6 +93,29 @@ async def test_a_time_selects_the_state_before_a_valid_but_useless_backup(pair):
     assert await recovered(replace(code, before_us=attack_us)) == (files, False)
     assert await recovered(code, at_ms=4999) == (files, True)
     assert (await recovered(code, at_ms=1))[0][ROOT] == junk
+    for before_us in (0, attack_us):  # Choosing an older generation is no sign of an intruder.
+        timed = replace(code, before_us=before_us)
+        found = await recovery.recover(timed, PASSPHRASE, ENTROPY, at_ms=4999)
+        assert found.is_compromised == bool(before_us)
+    with pytest.raises(BackupFailed, match="no state of the backup from before that time"):
+        await recovered(replace(code, before_us=1))
+
+
+async def test_a_restore_of_the_host_ends_an_invitation_that_was_used_since(pair):
+    host, guest = pair
+    before_use = replace(host.friends.named("guest").friend, key=None)
+    await guest.stop()
+    await host.friends.stop()
+    state = {"friends": record.encode([before_use]), RESTORED_STATE: b'[1, "ab"]'}
+    await host.node.state.set_together(state)
+    await host.stop()
+    await host.start()
+    await guest.start()
+    with pytest.raises(BackupFailed, match="Remove the friend and pair again"):
+        await asyncio.wait_for(guest.backend().status(), 30)
+    await guest.friends.remove("host", delete_backup=False)
+    await guest.friends.add(await host.invite(), "host", 0)
+    assert (await guest.backend().status()).space == SPACE
 
 
 async def test_a_wrong_passphrase_gets_the_root_that_says_so(pair):

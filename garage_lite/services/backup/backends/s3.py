@@ -29,6 +29,10 @@ _FULL_CODES: Final = (
     *("QuotaExceeded", "InsufficientStorage", "StorageFull", "XMinioStorageFull"),
     *("XMinioAdminBucketQuotaExceeded", "cap_exceeded"),
 )
+_CA_ADVICE: Final = (
+    " Backups trust the CAs of the machine that runs them. Add one there with"
+    " update-ca-certificates, and restart the node."
+)
 _FULL_PHRASES: Final = ("quota is reached", "quota exceeded", "storage cap exceeded")
 
 
@@ -58,7 +62,8 @@ class S3Backend:
                     " quota."
                 ) from error
             kind = NoBackup if isinstance(error, errors.BucketMissing) else BackupFailed
-            raise kind(f"Can't use {self.address}: {error.message}") from error
+            cause = error.message + _CA_ADVICE * isinstance(error, errors.BadCertificate)
+            raise kind(f"Can't use {self.address}: {cause}") from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         with self._explaining_errors():

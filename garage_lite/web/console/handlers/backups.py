@@ -8,7 +8,7 @@
                                 {"address", "accessKeyId", "secretAccessKey", "region"}
     POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
     POST /api/backup/off        {"password", "destination"}; also unmounts its disk
-    POST /api/backup/import     {"password", "name", "volume"}: a friend's backup from a disk
+    POST /api/backup/carried    {"password", "name", "volume"}: a friend's backup from a disk
 
 The lists are empty without the privileged service.
 """
@@ -328,5 +328,5 @@ ROUTES: Final = (
     Route("POST", "/api/backup/schedule", set_schedule),
     Route("POST", "/api/backup/sheet", show_sheet),
     Route("POST", "/api/backup/off", switch_off),
-    Route("POST", "/api/backup/import", import_disk),
+    Route("POST", "/api/backup/carried", import_disk),
 )

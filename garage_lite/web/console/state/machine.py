@@ -82,6 +82,8 @@ class FoundBackup:
     """Whether the folder belongs to another user id until its volume is attached."""
     is_earlier: bool = False
     """Whether a friend's box has kept it from before the backup was deleted or replaced."""
+    is_compromised: bool = False
+    """Whether an intruder may have the node's secrets."""
     is_encrypted: bool = False
     needs_passphrase: bool = False
     """Whether nothing is known of its contents, because the passphrase is missing or wrong."""

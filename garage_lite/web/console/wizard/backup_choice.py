@@ -31,6 +31,7 @@ from garage_lite.web.console.wizard.backup_opening import (
     summary,
 )
 from garage_lite.web.console.wizard.steps import step
+from garage_lite.web.i18n import time_text
 
 PATH: Final = CHOICE_PAGE
 OTHER, SERVER, FRIEND = "other", "server", "friend"
@@ -51,7 +52,8 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             access = BackupAccess(credentials=key, region=plain(fields.get("region", "")) or None)
             found = [FoundBackup(address)]
         elif choice == FRIEND:
-            if (before_us := _time_us(fields.get("before", ""))) is None:
+            before_us = _time_us(fields.get("before", ""))
+            if before_us is None or before_us > ctx.console.clock.now_us():
                 return await _page(ctx, ctx.t("friends.before_wrong"), fields)
             access = BackupAccess(recovery_code=fields.get("code", ""), before_us=before_us)
             found = [FoundBackup(FRIEND_PREFIX)]
@@ -129,6 +131,7 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
 
     secret = field("secret", t("key.secret"), 'type="password" autocomplete="off"')
     before = escape(fields.get("before", ""))
+    now = time_text(ctx.language, ctx.console.clock.now_ms())
     time = f'type="datetime-local" value="{before}"'
     return (
         option(OTHER, t("storage.elsewhere"), t("storage.elsewhere_hint"))
@@ -137,7 +140,7 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
         + '<div class="friend stack">'
         + text("code", t("friends.recovery_code"), t("friends.recovery_hint"))
         + f"<details{' open' * bool(before)}><summary>{escape(t('friends.stolen'))}</summary>"
-        + field("before", t("friends.before"), time, hint=t("friends.before_hint"))
+        + field("before", t("friends.before"), time, hint=t("friends.before_hint", now=now))
         + "</details></div>"
         + option(SERVER, t("destination.server"), t("restore.server_hint"))
         + '<div class="server stack">'

@@ -140,7 +140,7 @@ async def _form(
     ]
     options, hint = "", t("restore.hint")
     if not backup.members:
-        is_kept = bool(ctx.progress.drafts.get("keep_password"))
+        is_kept = backup.is_compromised or bool(ctx.progress.drafts.get("keep_password"))
         options = checkbox("keep_password", t("restore.keep_password"), checked=is_kept)
         hint += f" {t('restore.password_hint')}"
     if not backup.is_complete or (failure is not None and failure.is_partial_possible):
@@ -175,6 +175,7 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
     password = "old" if wizard.drafts.get("old_password") else "new"
     body = (
         (notice(t("restore.incomplete"), "warn") if is_incomplete else "")
+        + (notice(t("friends.compromised"), "warn") if backup.is_compromised else "")
         + f'<section class="card">{summary(ctx, backup)}</section>'
         f"<p>{escape(t('restore.done_text'))} {escape(t(f'restore.password_{password}'))}</p>"
         f"<p>{escape(t('restore.next_cluster' if backup.members else 'restore.next'))}</p>"

@@ -49,6 +49,7 @@ const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carr
   <div class="spread"><h3>${name}</h3><${Tag} kind=${KINDS[state]}>${t(`friends.state_${state}`)}<//></div>
   ${state === "invited" && html`<p class="soft small-text">${t("friends.until", { when: dateTime(expiresAt) })}</p>`}
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
+  ${isScheduled && there?.used === 0 && html`<${Notice} kind="bad">${t("friends.gone")}<//>`}
   ${carried && html`<${ImportJob} ...${carried} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
     ${here && !here.lastRunAt && !carried?.isRunning && html`<button class="button small" onClick=${() => open(ImportDialog)}>${t("friends.import")}</button>`}
@@ -65,7 +66,7 @@ function ImportDialog({ friend: { name }, close, next }) {
   const volumes = (result.data?.volumes ?? []).filter((each) => !each.holdsData);
   const volume = picked ?? volumes.find((each) => !each.isCurrent)?.id ?? "";
   const submit = async ({ folder, password }) => {
-    if (volume) await request("/api/backup/import", { body: { name, volume, password } });
+    if (volume) await request("/api/backup/carried", { body: { name, volume, password } });
     else await change("ImportFriendBackup", { name, folder: folder.trim() }, undefined, password);
     await next(null);
   };
@@ -74,7 +75,7 @@ function ImportDialog({ friend: { name }, close, next }) {
     <span><strong>${title}</strong><span class="hint">${text}</span></span></label>`;
   return html`<${FormDialog} title=${t("friends.import")} action=${t("friends.import_start")} close=${close} submit=${submit}>
     <p class="hint">${t("friends.import_hint", { name })}</p><${QueryResult} result=${result}>${() => null}<//>
-    <fieldset class="stack"><legend class="hidden-text">${t("backup.place")}</legend>
+    <fieldset class="stack"><legend class="hidden-text">${t("friends.import_source")}</legend>
       ${volumes.map((each) => choice(each.id, diskTitle(each), volumeFacts(each)))}
       ${choice("", t("storage.folder"), t("storage.elsewhere_hint"))}
       <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>

@@ -32,8 +32,8 @@ const ServerFields = () => html`<div class="stack">
 
 /** Return `send`, which wraps a request, and a checkbox that appears once the node has refused the
  * destination with a message that offers the option --force. */
-export function useForce() {
-  const [isOffered, setOffered] = useState(false);
+export function useForce(lastError) {
+  const [isOffered, setOffered] = useState(Boolean(lastError?.message.includes("--force")));
   const send = (pending) => pending.catch((error) => {
     setOffered(error.message.includes("--force"));
     throw error;

@@ -59,6 +59,7 @@ function Destination({ entry, place, open, reload }) {
     ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
     <${Job} progress=${progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
       error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
+    ${lastError?.message.includes("--force") && html`<p class="hint">${t("destination.force_how")}</p>`}
     ${lastVerification && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
       ${t(verdict, { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
     <${History} entry=${entry} />

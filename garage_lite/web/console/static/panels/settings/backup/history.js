@@ -34,7 +34,7 @@ function Generations({ entry: { destination, generations: count, lastGood, lastE
 /** The dialog named "history" proposes the usual numbers instead of the current ones. */
 export function SettingsDialog({ entry, title, dialog, close, reload }) {
   const retention = dialog.name === "history" ? SUGGESTED : entry.retention;
-  const [send, forceField] = useForce();
+  const [send, forceField] = useForce(entry.lastError);
   const submit = async (fields) => {
     const { accessKeyId, secretAccessKey } = fields;
     if (accessKeyId && !secretAccessKey && accessKeyId.trim() !== entry.accessKeyId) throw new Error(t("transfer.secret_needed"));

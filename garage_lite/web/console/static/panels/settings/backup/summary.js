@@ -33,8 +33,8 @@ export function titleOf({ destination, kind }, place) {
 
 export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
 
-export const LastGood = ({ lastGood, isOverdue }) => html`<div>
-  <p>${lastGood ? t("backup.last_good", { when: relative(-lastGood.ageSeconds) }) : t("backup.never")}
+export const LastGood = ({ lastGood, isOverdue, generations }) => html`<div>
+  <p>${lastGood ? t("backup.last_good", { when: relative(-lastGood.ageSeconds) }) : t(generations ? "backup.none_recent" : "backup.never")}
     ${" "}${isOverdue && html`<${Tag} kind="bad">${t("backup.overdue")}<//>`}</p>
   ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${contentsOf(lastGood)}</p>`}</div>`;
 
