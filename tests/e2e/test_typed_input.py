@@ -10,7 +10,7 @@ def test_a_capitalized_bucket_name_and_a_decimal_comma(page, node):
     page.goto(f"{node.url}/#/buckets")
     page.get_by_role("button", name="New bucket").first.click()
     dialog = page.get_by_role("dialog")
-    dialog.locator("[name=name]").fill("Typed-Documents\u00a0")
+    dialog.locator("[name=name]").fill("Typéd Documents\u00a0")
     dialog.get_by_role("checkbox").first.uncheck()
     with page.expect_response("**/v2/CreateBucket") as created:
         dialog.locator("button.primary").click()
@@ -30,3 +30,8 @@ def test_a_capitalized_bucket_name_and_a_decimal_comma(page, node):
         size.press("Enter")
     quotas = Client(node).ask("GET", "/v2/GetBucketInfo", id=bucket["id"])["quotas"]
     assert quotas == {"maxSize": 1_500_000_000, "maxObjects": 10_000}
+
+    page.locator("[name=alias]").fill("https://www.Chorale.example/")
+    with page.expect_response("**/v2/AddBucketAlias") as added:
+        page.locator("[name=alias]").press("Enter")
+    assert "www.chorale.example" in added.value.json()["globalAliases"]

@@ -20,7 +20,9 @@ _UNDECOMPOSED: Final = str.maketrans("\u00f8\u0142\u0111\u0127\u0131", "oldhi")
 
 
 def place_of(zone: str) -> str:
-    """Return a key that ignores case, accents, extra white space and Unicode normalization."""
+    """Return a key that ignores case, accents, apostrophes, the kind of dash, extra white space and
+    Unicode normalization."""
+    zone = re.sub("[\u2010-\u2015]", "-", re.sub("['`\u00b4\u02bc\u2018\u2019]", "", zone))
     folded = unicodedata.normalize("NFKD", unicodedata.normalize("NFKD", zone).casefold())
     return " ".join(_ACCENTS.sub("", folded).translate(_UNDECOMPOSED).split())
 

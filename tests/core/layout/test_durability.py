@@ -22,6 +22,9 @@ def layout(zones, parameters, gateways=()):
     ("one", "other"),
     [
         ("Lyon", "lyon"),
+        ("Paul\u2019s house", "Paul's house"),
+        ("Paul\u00b4s house", "pauls house"),
+        ("Saint\u2013Malo", "Saint-Malo"),
         ("Le Mans", " le   MANS "),
         ("Orl\u00e9ans", "Orle\u0301ans"),
         ("Orl\u00e9ans", "ORLEANS"),

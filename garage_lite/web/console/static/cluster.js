@@ -16,7 +16,8 @@ const UNDECOMPOSED = { "\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0127": "h
 const tidy = (zone) => zone.trim().replace(/\s+/g, " ");
 
 /** Return a key that is equal for all spellings of a place, like `place_of` in core/layout/zones.py. */
-const placeOf = (zone) => tidy(zone.normalize("NFKD").toLowerCase().toUpperCase().toLowerCase().normalize("NFKD")
+const placeOf = (zone) => tidy(zone.replace(/[\u0027\u0060\u00b4\u02bc\u2018\u2019]/g, "").replace(/[\u2010-\u2015]/g, "-")
+  .normalize("NFKD").toLowerCase().toUpperCase().toLowerCase().normalize("NFKD")
   .replace(/[\u0300-\u036f]/g, "").replace(/./g, (letter) => UNDECOMPOSED[letter] ?? letter));
 
 /** Return the current and staged zone names of all nodes except the one with the id `except`. */

@@ -110,9 +110,12 @@ export const sanitizeName = (name) =>
 /** Formatters by language and options. Creating one is slower than formatting a hundred numbers. */
 const formats = new Map();
 
+/** The browser's variant of the language, such as en-GB. */
+const locale = () => navigator.languages.find((name) => /^..-[A-Z]{2}$/.test(name) && name.startsWith(language)) ?? language;
+
 function formatOf(Kind, options) {
   const name = `${Kind.name} ${language} ${Object.values(options)}`;
-  if (!formats.has(name)) formats.set(name, new Kind(language, options));
+  if (!formats.has(name)) formats.set(name, new Kind(locale(), options));
   return formats.get(name);
 }
 
@@ -147,10 +150,10 @@ export const dateTime = (when) =>
   formatOf(Intl.DateTimeFormat, { dateStyle: "medium", timeStyle: "short" }).format(new Date(when));
 
 export const date = (when) =>
-  new Intl.DateTimeFormat(language, { dateStyle: "medium" }).format(new Date(when));
+  new Intl.DateTimeFormat(locale(), { dateStyle: "medium" }).format(new Date(when));
 
 export const clock = (when) =>
-  new Intl.DateTimeFormat(language, { timeStyle: "short" }).format(new Date(when));
+  new Intl.DateTimeFormat(locale(), { timeStyle: "short" }).format(new Date(when));
 
 const SPANS = [["year", 31536000], ["month", 2592000], ["day", 86400], ["hour", 3600], ["minute", 60]];
 

@@ -5,8 +5,11 @@ import { html, useLayoutEffect, useRef } from "./view.js";
 
 const plain = (text) => text.normalize("NFKC").replace(/\p{Cf}/gu, "").replace(/[\p{Pd}\u2212]/gu, "-").trim();
 
-/** Return a bucket name in lower case, without surrounding spaces. */
-export const bucketName = (text) => plain(text).toLowerCase();
+/** Turn "Family Photos" into family-photos, and a site's address into its domain. */
+export function bucketName(text) {
+  const name = plain(text).toLowerCase().replace(/^https?:\/\/|\/$/g, "");
+  return name.includes(".") ? name : name.normalize("NFD").replace(/[\u0300-\u036f'’]/g, "").replace(/[\s_]+/g, "-");
+}
 
 /** Return `{value}`, which is "" for no text, or `{problem}` with the name of a text. */
 function readNumber(text, isWhole, max) {
