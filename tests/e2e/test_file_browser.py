@@ -1,5 +1,7 @@
 """Tests sorting, searching, previews, moving and archives in a browser."""
 
+import io
+import os
 import struct
 import zipfile
 import zlib
@@ -9,6 +11,9 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, picture
 from tests.e2e.client import Client
+from tests.waiting import until
+
+JULY = 1_752_494_400
 
 
 @pytest.fixture(scope="module")
@@ -147,3 +152,101 @@ def test_rename_move_and_copy(page, node, client):
     for key, content in {"in/a.txt": b"a", "in/b.txt": b"theirs", "in/new/deep/2": b"2"}.items():
         assert client.call("GET", f"{other}/content", key=key).body == content
     assert client.call("GET", f"{at}/content", key="b.txt").body == b"b"
+
+
+TWO_COLORS = """async (top) => {
+  const canvas = new OffscreenCanvas(120, 120);
+  const context = canvas.getContext("2d");
+  context.fillStyle = top;
+  context.fillRect(0, 0, 120, 60);
+  const blob = await canvas.convertToBlob({ type: "image/jpeg" });
+  return [...new Uint8Array(await blob.arrayBuffer())];
+}"""
+CORNERS = """(canvas) => [[20, 20], [220, 20], [20, 220], [220, 220]].map(([x, y]) => {
+  const context = new OffscreenCanvas(1, 1).getContext("2d");
+  context.drawImage(canvas, -x, -y);
+  const [red, , blue] = context.getImageData(0, 0, 1, 1).data;
+  return red > 128 ? "r" : blue > 128 ? "b" : "-";
+}).join("")"""
+
+
+def camera_photo(image, preview, orientation, order, start=56):
+    """Return a JPEG file of 1.7 MB with an Exif segment in this byte order."""
+    tiff = b"II" if order == "<" else b"MM"
+    tiff += struct.pack(f"{order}HI H2HI2HI", 42, 8, 1, 0x112, 3, 1, orientation, 0, 26)
+    tiff += struct.pack(
+        f"{order}H 2H2I 2H2I I", 2, 0x201, 4, 1, start, 0x202, 4, 1, len(preview), 0
+    )
+    exif = b"Exif\0\0" + tiff + preview
+    head = b"\xff\xd8\xff\xe1" + (len(exif) + 2).to_bytes(2) + exif
+    return (head + image[2:]).ljust(1_700_000, b"\0")
+
+
+def test_the_grid_draws_embedded_previews_upright(page, node, client):
+    image, preview = (bytes(page.evaluate(TWO_COLORS, color)) for color in ("blue", "red"))
+    photos = [
+        (camera_photo(image, preview, 1, "<"), "rr--"),
+        (camera_photo(image, preview, 6, ">"), "-r-r"),
+        (camera_photo(image, preview, 8, "<"), "r-r-"),
+        (camera_photo(image, b"damaged", 6, "<"), "-b-b"),
+        (camera_photo(image, preview, 1, ">", start=2**31), "bb--"),
+    ]
+    open_with(page, node, client, "camera", {f"{n}.JPG": each[0] for n, each in enumerate(photos)})
+    responses = []
+    page.on("response", lambda response: responses.append(response))
+    page.get_by_role("button", name="Grid").click()
+    drawn = page.locator(".thumbnail.drawn canvas")
+    expect(drawn).to_have_count(5)
+    assert [each.evaluate(CORNERS) for each in drawn.all()] == [colors for _, colors in photos]
+    sizes = [int(each.headers["content-length"]) for each in responses if "key=0.JPG" in each.url]
+    assert 0 < sum(sizes) < len(photos[0][0]) / 10
+    page.reload()
+    expect(drawn).to_have_count(5)
+
+
+def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, tmp_path):
+    (folder := tmp_path / "july").mkdir()
+    for name, size in {"IMG_2.txt": 5, "IMG_10.txt": 9_000_000, ".DS_Store": 1}.items():
+        (folder / name).write_bytes(bytes(size))
+        os.utime(folder / name, (JULY, JULY))
+    at = open_with(page, node, client, "dated", {})
+    bucket = at.rpartition("/")[2]
+    client.ask("POST", "/v2/SetBucketVersioning", {"bucketId": bucket, "enabled": True})
+    page.get_by_test_id("folder").set_input_files(folder)
+    until(lambda: len(client.ask("GET", at, prefix="july/IMG")["objects"]) == 2)
+    client.ask("POST", f"{at}/move", {"items": [{"from": "july/", "to": "summer/"}]})
+    listed = client.ask("GET", f"{at}/sorted", folder="summer/")["entries"]
+    assert [each["modified"] for each in listed] == [JULY * 1000] * 2
+    with zipfile.ZipFile(io.BytesIO(client.call("GET", f"{at}/zip").body)) as archive:
+        assert {each.date_time[:3] for each in archive.infolist()} == {(2025, 7, 14)}
+    headers = client.call("GET", f"{at}/content", key="summer/IMG_2.txt").headers
+    assert "14 Jul 2025" in headers["last-modified"]
+
+    client.ask("POST", f"{at}/delete", {"folder": "summer/"})
+    page.goto(f"{node.url}/#/buckets/{bucket}/deleted")
+    names = page.locator(".versions strong")
+    expect(names).to_have_text(["summer/IMG_2.txt", "summer/IMG_10.txt"])
+    page.get_by_role("searchbox").fill("img_2")
+    page.keyboard.press("Enter")
+    expect(names).to_have_text(["july/IMG_2.txt", "summer/IMG_2.txt"])
+    look(page, "deleted-search")
+
+
+def test_every_file_of_a_large_upload_is_checked_and_both_can_be_kept(page, node, client):
+    at = open_with(page, node, client, "conflicts", {"cat.jpg": b"old", "cat (2).jpg": b"older"})
+
+    def choose(*names):
+        files = [{"name": name, "mimeType": "image/jpeg", "buffer": b"new"} for name in names]
+        page.get_by_test_id("files").set_input_files(files)
+        expect(page.get_by_role("dialog", name="Replace 1 file?")).to_be_visible()
+
+    choose(*map(str, range(1000)), "cat.jpg")
+    look(page, "files-conflict")
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    choose("cat.jpg", "cat (3).jpg")
+    page.get_by_role("button", name="Keep both").click()
+    expect(page.locator(".name-cell")).to_have_count(4)
+    names = ("cat.jpg", "cat (2).jpg", "cat (4).jpg")
+    found = [client.call("GET", f"{at}/content", key=name).body for name in names]
+    assert found == [b"old", b"older", b"new"]

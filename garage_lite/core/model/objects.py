@@ -46,6 +46,8 @@ REDIRECT_LOCATION_HEADER: Final = "x-amz-website-redirect-location"
 STORAGE_CLASS_HEADER: Final = "x-amz-storage-class"
 """The stored header that holds the storage class, unless that is STANDARD. The class is only a
 label, since all objects are stored alike. An older node returns it like any stored header."""
+MOVED: Final = "moved"
+"""The attribute of a delete marker whose object was moved to another name."""
 _WRITER: Final = "writer"
 """The attribute that holds the id of the access key that wrote a version."""
 STANDARD: Final = "STANDARD"

@@ -20,7 +20,14 @@ from typing import Any, Final, TypeVar
 from garage_lite.core.limits import KIB
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.services.export.folder import Folder, Outcome, write_all
-from garage_lite.services.export.manifest import Position, Record, object_record, position
+from garage_lite.services.export.manifest import (
+    FILE_TIME,
+    Position,
+    Record,
+    file_time_ms,
+    object_record,
+    position,
+)
 from garage_lite.services.export.paths import key_text, map_key
 from garage_lite.services.export.source import (
     Content,
@@ -191,7 +198,8 @@ class Exporter:
         if not entry.version.has_data:
             outcome = Outcome(record)
         elif same is not None:
-            outcome = Outcome(record | {"status": "exported", "path": same["path"]})
+            file = {"path": same["path"], FILE_TIME: file_time_ms(same)}
+            outcome = Outcome(record | {"status": "exported", **file})
         else:
             try:
                 outcome = await self._fetch(entry, record)

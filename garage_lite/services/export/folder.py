@@ -127,7 +127,7 @@ class Folder:
         found = None if record["path"].endswith("/") else self._tree.stat(record["path"])
         if found is None or not stat.S_ISREG(found.st_mode) or found.st_size != record["size"]:
             return False
-        error_ns: int = abs(found.st_mtime_ns - record["modifiedMs"] * 1_000_000)
+        error_ns: int = abs(found.st_mtime_ns - manifest.file_time_ms(record) * 1_000_000)
         is_coarse = found.st_mtime_ns % _COARSE_TIME_NS == 0
         return error_ns <= (_TIME_ERROR_NS_MAX if is_coarse else 0)
 
@@ -140,7 +140,7 @@ class Folder:
     def seal(self, file: BinaryIO, record: Record) -> None:
         """Give a complete temporary file its date, make it durable and close it."""
         with file:
-            time_ns = record["modifiedMs"] * 1_000_000
+            time_ns = manifest.file_time_ms(record) * 1_000_000
             os.utime(file.fileno(), ns=(time_ns, time_ns))
             os.fsync(file.fileno())
 

@@ -12,6 +12,7 @@ import re
 from typing import Any, Final
 
 from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
@@ -23,6 +24,9 @@ from garage_lite.services.export.source import BucketFacts, Entry
 from garage_lite.web.admin.protocol.fields import format_date
 
 FORMAT: Final = 1
+FILE_TIME: Final = "fileModifiedMs"
+_FAT_START_MS: Final = 315_619_200_000
+"""2 January 1980, which FAT can store in every time zone."""
 _USER_METADATA: Final = "x-amz-meta-"
 _UNSAFE: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 """Characters that JSON allows in a string, but that control a terminal or end a line."""
@@ -37,13 +41,18 @@ def encode(record: Record) -> bytes:
     return _UNSAFE.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode() + b"\n"
 
 
+def file_time_ms(record: Record) -> Any:
+    """Return the date of a record's file."""
+    return record.get(FILE_TIME, record["modifiedMs"])
+
+
 def decode(line: bytes) -> Record | None:
     """Parse one line. Return None if it is incomplete or not a valid record."""
     try:
         record: Record = json.loads(line)
         if record["type"] == "object":
             position(record)
-            fields = (record["path"] or "", record["size"], record["modifiedMs"], record["status"])
+            fields = (record["path"] or "", record["size"], file_time_ms(record), record["status"])
             if [type(value) for value in fields] != [str, int, int, str]:
                 return None
     except (ValueError, LookupError, TypeError, AttributeError):
@@ -81,6 +90,9 @@ def object_record(entry: Entry) -> Record:
         group = metadata if name.startswith(_USER_METADATA) else headers
         short = name.removeprefix(_USER_METADATA)
         group[short] = f"{group[short]},{value}" if short in group else value
+    # A file system would clamp an unusual date, and the file would then look changed.
+    own_ms = file_date_ms(version.meta.headers, version.mtime_ms)
+    record[FILE_TIME] = own_ms if _FAT_START_MS <= own_ms < version.mtime_ms else version.mtime_ms
     encryption = version.meta.encryption
     retention, legal_hold = lock_of(version.attributes)
     if retention is not None:

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.services.export import source as source_module
 from garage_lite.services.export import tree
@@ -27,9 +27,16 @@ class MemorySource:
         for key, content in objects.items():
             self.put(key, content, clock)
 
-    def put(self, key, content, clock):
+    def put(self, key, content, clock, headers=()):
         timestamp = VersionTimestamp(clock, 0, bytes(16))
-        version = ObjectVersion(timestamp, VersionKind.INLINE, MTIME_MS, len(content), null=False)
+        version = ObjectVersion(
+            timestamp,
+            VersionKind.INLINE,
+            MTIME_MS,
+            len(content),
+            null=False,
+            meta=ObjectMeta(headers),
+        )
         row = object_row(object_prefix(BUCKET, key.encode()), timestamp)
         self.table[row] = version.encode()
         self.objects[key.encode(), timestamp] = content
@@ -216,3 +223,29 @@ async def test_a_run_that_stops_at_any_step_is_completed_by_the_next(tmp_path, m
         assert files(out) == before | after and totals.kept == 1, step
     left = float("inf")
     assert step > 15
+
+
+@pytest.mark.parametrize(
+    ("text", "expected_ms"),
+    [
+        ("1600000000.123456789", 1_600_000_000_123),
+        ("1600000000.5", 1_600_000_000_500),
+        ("1600000000", 1_600_000_000_000),
+        *((text, MTIME_MS) for text in ("0", "-5", "nan", "9999999999", "1600000000000", "")),
+    ],
+)
+async def test_a_file_gets_its_own_date_and_is_recognized_later(tmp_path, text, expected_ms):
+    source = MemorySource({})
+    source.put("a", b"photo", 1, (("x-amz-meta-mtime", text),))
+    assert [(await export(source, tmp_path)).unchanged for _ in range(2)] == [0, 1]
+    assert (tmp_path / "a").stat().st_mtime_ns == expected_ms * 1_000_000
+
+
+async def test_a_file_that_the_release_exported_with_the_upload_date_is_recognized(tmp_path):
+    source = MemorySource({"a": b"photo"})
+    await export(source, tmp_path)
+    manifest = tmp_path / STATE / "manifest.jsonl"
+    manifest.write_text(manifest.read_text().replace("fileModifiedMs", "unknown"))
+    source.put("a", b"photo", 1, (("x-amz-meta-mtime", "1600000000"),))
+    assert [(await export(source, tmp_path)).unchanged for _ in range(2)] == [1, 1]
+    assert files(tmp_path) == {"a": b"photo"}

@@ -21,6 +21,7 @@ import msgpack
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import StorageFailed
+from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.objects import (
     STANDARD,
     TAG,
@@ -108,11 +109,19 @@ class VersionPage:
 class ObjectPageBuilder:
     """Builds a page of current objects."""
 
-    def __init__(self, key_range: KeyRange, after: bytes, inclusive: bool, limit: int) -> None:
+    def __init__(
+        self,
+        key_range: KeyRange,
+        after: bytes,
+        inclusive: bool,
+        limit: int,
+        file_dates: bool = False,
+    ) -> None:
         """`key_range` must be a range of the OBJECT table. A `limit` of 0 gives an empty page that
         is not truncated."""
         self._key_range = key_range
         self._left = limit
+        self._file_dates = file_dates
         self._last = b""
         self._current_of: bytes | None = None
         """Stem of the last key whose current version was found. Its older versions are skipped."""
@@ -157,6 +166,8 @@ class ObjectPageBuilder:
                 return
             if group is None:
                 label = storage_class_in(extra) if extra else STANDARD
+                if self._file_dates and extra:
+                    mtime_ms = file_date_ms(msgpack.unpackb(extra)[0], mtime_ms)
                 self.page.entries.append(ListEntry(name, size, etag, parts, mtime_ms, label))
             else:
                 self.page.prefixes.append(group)

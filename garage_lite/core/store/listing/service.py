@@ -84,15 +84,16 @@ class Listing:
         after: bytes = b"",
         inclusive: bool = False,
         limit: int = LIST_KEYS_MAX,
+        file_dates: bool = False,
     ) -> ListPage:
         """Return a page of keys and common prefixes after `after`, in byte order.
 
         A key is listed if its current version has data. With `inclusive`, `after` itself is
-        included. `limit` counts keys and common prefixes together. Raises StorageFailed if a row
-        cannot be read.
+        included. `limit` counts keys and common prefixes together. With `file_dates`, an entry has
+        its file's own date if that is known. Raises StorageFailed if a row cannot be read.
         """
         key_range = KeyRange(Table.OBJECT, bucket, prefix, delimiter, TIMESTAMP_BYTES)
-        builder = ObjectPageBuilder(key_range, after, inclusive, limit)
+        builder = ObjectPageBuilder(key_range, after, inclusive, limit, file_dates)
         await self._fill(builder, key_range.end, Delimiter(len(prefix), delimiter, False), limit)
         return builder.page
 

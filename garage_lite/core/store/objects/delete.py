@@ -41,6 +41,7 @@ from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
+    MOVED,
     ObjectVersion,
     Supersedes,
     VersionKind,
@@ -101,6 +102,8 @@ class DeleteKey(NamedTuple):
     """Whether a retention in governance mode is ignored."""
     writer: str | None = None
     """The access key to record in a new delete marker."""
+    is_move: bool = False
+    """Whether the object has been copied to a new name."""
 
 
 class DeleteResult(NamedTuple):
@@ -221,6 +224,9 @@ class _Deletion:
     def _marker(
         self, wanted: DeleteKey, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
     ) -> ObjectVersion:
+        attributes = with_writer(LwwMap(), wanted.writer)
+        if wanted.is_move and self._versioning is Versioning.ENABLED:
+            attributes = attributes.set(MOVED, True, 0)
         marker = ObjectVersion(
             timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,
@@ -228,7 +234,7 @@ class _Deletion:
             null=self._versioning is not Versioning.ENABLED,
             supersedes=SUPERSEDES_BY_VERSIONING[self._versioning],
             replaces=replaces,
-            attributes=with_writer(LwwMap(), wanted.writer),
+            attributes=attributes,
         )
         return marker if self._written_ms is None else with_written(marker, self._written_ms)
 

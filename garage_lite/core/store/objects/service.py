@@ -392,6 +392,7 @@ class Objects:
         *,
         bypass: bool = False,
         writer: str | None = None,
+        is_move: bool = False,
     ) -> DeleteResult:
         """Delete the current version, or permanently delete the given version.
 
@@ -400,7 +401,7 @@ class Objects:
         does not hold, and ObjectLocked. `bypass` ignores a retention in governance mode.
         """
         (result,) = await self.delete_many(
-            bucket, [DeleteKey(key, version_id, condition, bypass, writer)]
+            bucket, [DeleteKey(key, version_id, condition, bypass, writer, is_move)]
         )
         if isinstance(result, CallerError):
             raise result

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.objects import MOVED
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 
@@ -81,11 +82,16 @@ async def measure(
 
 
 async def find_deleted(
-    listing: Listing, bucket: BucketId, prefix: bytes, start: DeletedPosition
+    listing: Listing,
+    bucket: BucketId,
+    prefix: bytes,
+    start: DeletedPosition,
+    matches: Callable[[bytes], bool] | None = None,
 ) -> tuple[list[DeletedObject], DeletedPosition | None]:
     """Return the next keys whose delete marker hides a version, and where to continue.
 
-    The list can be empty although there is more to search.
+    `matches` selects keys. Without it, all are returned except those that were moved. The list can
+    be empty although there is more to search.
     """
     found: list[DeletedObject] = []
     marker, deleted_ms = start
@@ -95,7 +101,12 @@ async def find_deleted(
         for entry in page.entries:
             if entry.is_latest or entry.key != key:
                 key = entry.key
-                deleted_ms = entry.mtime_ms if entry.is_marker and entry.is_latest else None
+                is_wanted = (
+                    entry.is_marker
+                    and entry.is_latest
+                    and (matches(key) if matches else not entry.attributes.get(MOVED))
+                )
+                deleted_ms = entry.mtime_ms if is_wanted else None
             elif deleted_ms is not None and not entry.is_marker:
                 found.append(DeletedObject(deleted_ms, entry))
                 deleted_ms = None

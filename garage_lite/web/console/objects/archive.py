@@ -13,6 +13,7 @@ from aiohttp import web
 from garage_lite.core.errors import CallerError
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.objects.download import SANDBOX, disposition
@@ -94,7 +95,8 @@ async def zipped(s3: S3Context, selection: Selection, report_name: str) -> Async
                 lines.append(f"{json.dumps(path, ensure_ascii=False)}: {error.message}\n")
             continue
         async with aclosing(content):
-            yield archive.begin(names.name_of(path, version.size), version.size, version.mtime_ms)
+            date_ms = file_date_ms(version.meta.headers, version.mtime_ms)
+            yield archive.begin(names.name_of(path, version.size), version.size, date_ms)
             async for chunk in content:
                 yield archive.add(chunk)
         yield archive.end()

@@ -37,6 +37,7 @@ async def list_folder(ctx: RequestContext) -> web.StreamResponse:
         after=mark.key if mark else b"",
         inclusive=mark is not None and mark.inclusive,
         limit=PAGE_KEYS,
+        file_dates=True,
     )
     return as_json(
         {

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from garage_lite.core.errors import ContentGone
+from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.web.console.objects.request import (
     object_handler,
     requested_bucket,
@@ -74,6 +75,7 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     response.headers["Content-Type"] = shown or "application/octet-stream"
     response.headers["Accept-Ranges"] = "bytes"
     response.headers["Cache-Control"] = "no-store"
+    response.last_modified = file_date_ms(version.meta.headers, version.mtime_ms) // 1000
     if view == "pdf":
         response.headers.update(_PDF_HEADERS)
     if shown is None:

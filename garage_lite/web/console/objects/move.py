@@ -24,6 +24,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.quotas import has_quotas
@@ -146,7 +147,9 @@ class Batch:
         if self.is_move:
             unchanged = WriteCondition(if_version=version)
             try:
-                await self.s3.objects.delete(self.source, pair.source, condition=unchanged)
+                await self.s3.objects.delete(
+                    self.source, pair.source, condition=unchanged, is_move=True
+                )
             except PreconditionFailed as error:
                 raise _Refused("kept") from error
         return version.size
@@ -166,7 +169,7 @@ class Batch:
             CopySource(self.source.id, pair.source, authorize=require_unchanged),
             self.target,
             pair.target,
-            headers=version.meta.headers,
+            headers=with_file_date(version.meta.headers, version.mtime_ms),
             guard=None if self.replace and not is_marker else WriteCondition(if_none_match=ANY),
             acl=restored_acl(self.target, version) if keeps_acl else None,
             sse_s3=is_encrypted,

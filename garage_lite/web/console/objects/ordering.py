@@ -74,20 +74,20 @@ class Search:
         Paths must be given in key order. Each folder is then yielded once. A query with a slash is
         compared with the whole path of each file.
         """
-        if not self._is_in(path):
+        if not self.is_in(path):
             return
         folder, slash, name = path.rpartition(b"/")
         folder += slash
         if folder != self._folder:
             start = 0
             while end := folder.find(b"/", start) + 1:
-                if not self._folder.startswith(folder[:end]) and self._is_in(folder[start:end]):
+                if not self._folder.startswith(folder[:end]) and self.is_in(folder[start:end]):
                     yield folder[:end]
                 start = end
             self._folder = folder
-        if name and (self._in_paths or self._is_in(name)):
+        if name and (self._in_paths or self.is_in(name)):
             yield path
 
-    def _is_in(self, name: bytes) -> bool:
+    def is_in(self, name: bytes) -> bool:
         text = folded(name)
         return all(word in text for word in self._words)

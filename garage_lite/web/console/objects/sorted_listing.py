@@ -72,6 +72,7 @@ async def read_stretch(
             delimiter=b"" if view.search else b"/",
             after=start.key,
             inclusive=start.inclusive,
+            file_dates=True,
         )
         read += len(page.entries) + len(page.prefixes)
         for count, entry in enumerate(_ranked(view, page), 1):

@@ -8,6 +8,7 @@ arrived.
 from __future__ import annotations
 
 import json
+import re
 from contextlib import closing
 from typing import Final
 
@@ -15,6 +16,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
+from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import (
     CreateUploadRequest,
@@ -51,7 +53,9 @@ def _headers(ctx: RequestContext, key: bytes) -> tuple[tuple[str, str], ...]:
     """Return the headers to store. A browser only sends a content type for file extensions that its
     system knows."""
     declared = ctx.request.query.get("type", "")[:200]
-    return (("content-type", media_type(declared if declared.isprintable() else "", key)),)
+    headers = (("content-type", media_type(declared if declared.isprintable() else "", key)),)
+    modified_ms = re.fullmatch("[0-9]{1,13}", ctx.request.query.get("modified", ""))
+    return with_file_date(headers, int(modified_ms[0])) if modified_ms else headers
 
 
 def _body(ctx: RequestContext) -> RequestBody:

@@ -16,6 +16,7 @@ from garage_lite.core.store.versions.recovery import copy_to_current, undelete
 from garage_lite.core.store.versions.scan import DeletedPosition, find_deleted, page_after
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.ordering import Search
 from garage_lite.web.console.objects.request import (
     key_from,
     object_handler,
@@ -43,12 +44,14 @@ async def list_history(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def list_deleted(ctx: RequestContext) -> web.StreamResponse:
-    """List the deleted objects below `prefix`. A page can be empty although it has a `next`."""
+    """List the deleted objects below `prefix` whose paths have the words of `search`. A page can be
+    empty although it has a `next`."""
     bucket, query = await requested_bucket(ctx), ctx.request.query
     prefix = key_from(query["prefix"]) if query.get("prefix") else b""
     marker, pending = parse_cursor(query.get("after"), "[0-9]{0,18}")
     start = DeletedPosition(marker, int(pending) if pending else None)
-    found, at = await find_deleted(ctx.node.s3.listing, bucket.id, prefix, start)
+    matches = search.is_in if (search := Search(query.get("search", ""))) else None
+    found, at = await find_deleted(ctx.node.s3.listing, bucket.id, prefix, start, matches)
     return as_json(
         {
             "objects": [_version_json(one.version) | {"deleted": one.deleted_ms} for one in found],

@@ -1,5 +1,8 @@
 // Converts dropped or selected files to a list of {path, file}, keeping their relative paths.
 
+/** The files that macOS and Windows put in folders by themselves are left out of a folder's upload. */
+const isWanted = ({ path }) => !/\/(\.DS_Store|Thumbs\.db)$/.test(path);
+
 /** Return the files of a drop event, including the contents of folders. */
 export async function droppedFiles(transfer) {
   // The browser clears the list when the event ends, so read all entries before the first await.
@@ -10,7 +13,7 @@ export async function droppedFiles(transfer) {
     if (one instanceof File) found.push({ path: one.name, file: one });
     else await walk(one, "", found);
   }
-  return found;
+  return found.filter(isWanted);
 }
 
 async function walk(entry, above, found) {
@@ -30,4 +33,4 @@ async function walk(entry, above, found) {
 
 /** Return the files of an <input type="file">, with or without `webkitdirectory`. */
 export const chosenFiles = (input) =>
-  [...input.files].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
+  [...input.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })).filter(isWanted);

@@ -97,7 +97,7 @@ export function cancel() {
 const storageKey = ({ bucket, key, file }) => `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
 
 function address({ bucket, key, file }, path) {
-  return `/api/objects/${bucket}${path}?${new URLSearchParams({ key, type: file.type })}`;
+  return `/api/objects/${bucket}${path}?${new URLSearchParams({ key, type: file.type, modified: file.lastModified })}`;
 }
 
 async function send(item) {

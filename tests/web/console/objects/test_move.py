@@ -8,6 +8,7 @@ import pytest
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.object_lock.retention import VersionLock, with_initial_lock
 from garage_lite.core.model.tags import from_attributes, initial_attributes
 from garage_lite.core.store.listing.service import Listing
@@ -45,7 +46,7 @@ def reasons(done):
 async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, size, encrypted):
     other = replace(w.bucket, id=BucketId(bytes(32)))
     await w.keep_bucket(other)
-    headers, tags = (("x-amz-meta-by", "me"),), parse_tagging_header("a=b")
+    headers, tags = (("x-amz-meta-mtime", "12.5"),), parse_tagging_header("a=b")
     attributes = initial_attributes(tags)
     body = Bytes(pattern(size))
     await w.objects.put(
@@ -61,6 +62,16 @@ async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, si
     assert (moved.meta.headers, from_attributes(moved.attributes)) == (headers, tags)
     assert (moved.meta.encryption is not None) == encrypted
     assert await w.get(b"a") == pattern(size)
+
+
+@pytest.mark.parametrize("note_bytes", [1, 2040])
+async def test_a_move_records_the_upload_date_if_the_metadata_has_room(w, note_bytes):
+    note = ("x-amz-meta-note", "x" * note_bytes)
+    stored = await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"a"), (note,)))
+    await batch(w).run_files([Pair(b"a", b"b")])
+    headers = (await w.objects.head(w.bucket.id, b"b")).meta.headers
+    assert note in headers
+    assert file_date_ms(headers, 0) == (stored.mtime_ms if note_bytes == 1 else 0)
 
 
 async def test_a_folder_is_merged_in_batches_and_replaces_only_on_request(w, monkeypatch):

@@ -1,6 +1,7 @@
 // The file browser of a bucket.
 import { request } from "../../api.js";
 import { chosenFiles, droppedFiles } from "../../file-input.js";
+import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
@@ -22,6 +23,7 @@ import { ShareDialog } from "./sharing.js";
 import { HistoryDialog } from "./versions/history.js";
 
 const PRESENT_MAX = 100;
+const VIEW_KEY = "files view";
 const ORDERS = ["name", "size", "modified"].flatMap((sort) => [{ sort, descending: false }, { sort, descending: true }]);
 
 export function Tab({ bucket, query, reload }) {
@@ -29,11 +31,13 @@ export function Tab({ bucket, query, reload }) {
   const [typed, setTyped] = useState("");
   const search = typed.trim();
   const [order, setOrder] = useState(ORDERS[0]);
-  const [view, setView] = useState("list");
+  const [view, setView] = useState(localStorage.getItem(VIEW_KEY) ?? "list");
+  useLayoutEffect(() => localStorage.setItem(VIEW_KEY, view), [view]);
   const folder = useFolder(bucket.id, at, { search, ...order });
   const [chosen, setChosen] = useState(new Set());
   const [dialog, setDialog] = useState({});
   const [conflict, setConflict] = useState(null);
+  const [checking, setChecking] = useState(false);
   const [packing, setPacking] = useState(false);
   useLayoutEffect(() => {
     setTyped("");
@@ -46,7 +50,8 @@ export function Tab({ bucket, query, reload }) {
   };
   const add = (found) => withToast(async () => {
     const files = found.map(({ path, file }) => ({ key: at + path, file }));
-    const there = await existingKeys(bucket.id, files);
+    setChecking(files.length > PRESENT_MAX);
+    const there = await existingKeys(bucket.id, files).finally(() => setChecking(false));
     if (there.size) setConflict({ files, there });
     else upload(bucket.id, files);
   });
@@ -79,6 +84,7 @@ export function Tab({ bucket, query, reload }) {
       <${ViewOptions} ...${{ typed, setTyped, order, setOrder, view, setView }} />
       ${chosen.size > 0 && html`<${Selection} ...${shared} packing=${packing} download=${() => archive(at, [...chosen])} />`}
       <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
+      ${checking && html`<${Spinner} text=${t("files.checking")} />`}
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && (view === "grid" ? html`<${Grid} key=${at} ...${shared} />` : html`<${List} ...${shared} order=${order} setOrder=${setOrder} />`)}
       ${entries?.length === 0 && !folder.reading && !folder.stopped && html`<${Empty} search=${search} versioned=${Boolean(bucket.versioning)} />`}
@@ -129,14 +135,29 @@ function Status({ folder, search, packing }) {
   return folder.stopped && !folder.reading && html`<${Notice} kind="warn" action=${further}>${t("browser.search_stopped", { n: folder.read })}<//>`;
 }
 
-/** Return the keys of the files that already exist. Only the first 10 * PRESENT_MAX are checked. */
+/** Return the keys of the files that already exist. */
 async function existingKeys(bucket, files) {
   const found = new Set();
-  for (let from = 0; from < Math.min(files.length, 10 * PRESENT_MAX); from += PRESENT_MAX) {
+  for (let from = 0; from < files.length; from += PRESENT_MAX) {
     const keys = files.slice(from, from + PRESENT_MAX).map(({ key }) => key);
     for (const key of await request(`/api/objects/${bucket}/present`, { body: { keys } })) found.add(key);
   }
   return found;
+}
+
+/** Return the files, with names such as "cat (2).jpg" for those whose keys are in `there`. */
+async function withFreeNames(bucket, files, there) {
+  const named = files.filter(({ key }) => !there.has(key));
+  const own = new Set(files.map(({ key }) => key));
+  let left = files.filter(({ key }) => there.has(key));
+  for (let number = 2; left.length; number++) {
+    const tried = left.map(({ key, file }) => ({ key: key.replace(/([^/])(\.[^./]*)?$/, `$1 (${number})$2`), file }));
+    const taken = await existingKeys(bucket, tried);
+    const isFree = ({ key }) => !taken.has(key) && !own.has(key);
+    for (const each of tried.filter(isFree)) named.push(each);
+    left = left.filter((_, index) => !isFree(tried[index]));
+  }
+  return named;
 }
 
 /**
@@ -224,5 +245,6 @@ function Replace({ bucket, files, there, close }) {
   return html`<${FormDialog} title=${t("files.replace", { n: there.size })} action=${t("files.replace_them")} close=${close} submit=${() => start(files)}>
     <ul class="names">${[...there].slice(0, 8).map((key) => html`<li key=${key}>${sanitizeName(key)}</li>`)}</ul>
     ${there.size > 8 && html`<p class="soft">${t("uploads.more", { n: there.size - 8 })}</p>`}
+    <${AsyncButton} class="button" run=${() => withToast(async () => start(await withFreeNames(bucket.id, files, there)))}>${t("files.keep_both")}<//>
     <button type="button" class="button" onClick=${() => start(files.filter(({ key }) => !there.has(key)))}>${t("files.skip_them")}</button><//>`;
 }

@@ -1,10 +1,11 @@
-// The grid view. The node has no image library, so the browser downloads each image that scrolls
-// into view and keeps only a small copy of it.
+// The grid view. The node has no image library, so the browser draws each image that scrolls into
+// view: from its embedded preview if it has one, and otherwise from the whole file.
 import { Icon } from "../../../parts/icon.js";
 import { Notice } from "../../../parts/status.js";
 import { bytes, t } from "../../../texts.js";
 import { html, useEffect, useMemo, useRef, useState } from "../../../view.js";
 import { contentOf, kindOf } from "./content.js";
+import { embeddedPreview, HEAD_BYTES } from "./exif.js";
 import { ActionsButton, EntryLink, iconOf, SelectBox } from "./list.js";
 
 const IMAGE_BYTES = 16_000_000;
@@ -12,6 +13,10 @@ const IMAGE_BYTES = 16_000_000;
 const BUDGET_BYTES = 200_000_000;
 const DOWNLOADS = 2;
 const PIXELS = 240;
+
+const mayHavePreview = ({ key, size }) => /\.jpe?g$/i.test(key) && size > 2 * HEAD_BYTES;
+/** The most that an entry's thumbnail downloads. */
+const costOf = ({ size }) => (size > IMAGE_BYTES ? HEAD_BYTES : size);
 
 /** Loads the thumbnails that are in view, a few at a time and within the budget. */
 class Thumbnails {
@@ -55,12 +60,12 @@ class Thumbnails {
     for (const canvas of this.visible) {
       if (this.running >= DOWNLOADS) return;
       const job = this.jobs.get(canvas);
-      if (this.spent + job.entry.size > this.allowed) {
+      if (this.spent + costOf(job.entry) > this.allowed) {
         this.setPaused(true);
         return;
       }
       this.forget(canvas);
-      this.spent += job.entry.size;
+      this.spent += costOf(job.entry);
       this.running += 1;
       // An image that cannot be loaded keeps its icon. Its preview says why.
       this.draw(canvas, job).then(job.done, () => {}).then(() => {
@@ -70,15 +75,28 @@ class Thumbnails {
     }
   }
 
-  async draw(canvas, { entry, signal }) {
-    const headers = { Range: `bytes=0-${entry.size - 1}` }; // the file may have grown since it was listed
-    const response = await fetch(contentOf(this.bucket, entry.key, "media"), { headers, signal });
-    const image = await createImageBitmap(await response.blob());
+  /** Return {image, matrix}. The ranges have an end, because the file may have grown since it was listed. */
+  async load({ entry, signal }) {
+    const download = async (start, end) => (await fetch(contentOf(this.bucket, entry.key, "media"), { headers: { Range: `bytes=${start}-${end - 1}` }, signal })).blob();
+    const head = mayHavePreview(entry) ? await download(0, HEAD_BYTES) : new Blob();
+    const preview = embeddedPreview(await head.arrayBuffer());
+    const image = preview && await createImageBitmap(preview.blob).catch(() => null); // The photo itself may be intact.
+    if (image) {
+      this.spent -= costOf(entry) - HEAD_BYTES;
+      return { image, matrix: preview.matrix };
+    }
+    if (entry.size > IMAGE_BYTES) throw new Error("the image is too large");
+    return { image: await createImageBitmap(new Blob([head, await download(head.size, entry.size)])) };
+  }
+
+  async draw(canvas, job) {
+    const { image, matrix = [1, 0, 0, 1] } = await this.load(job);
     const side = Math.min(image.width, image.height);
     canvas.width = canvas.height = PIXELS;
     const context = canvas.getContext("2d");
     context.imageSmoothingQuality = "high";
-    context.drawImage(image, (image.width - side) / 2, (image.height - side) / 2, side, side, 0, 0, PIXELS, PIXELS);
+    context.setTransform(...matrix, PIXELS / 2, PIXELS / 2);
+    context.drawImage(image, (image.width - side) / 2, (image.height - side) / 2, side, side, -PIXELS / 2, -PIXELS / 2, PIXELS, PIXELS);
     image.close();
   }
 }
@@ -98,7 +116,7 @@ export function Grid({ entries, ...shared }) {
 function Thumbnail({ entry, thumbnails }) {
   const canvas = useRef(null);
   const [drawn, setDrawn] = useState(false);
-  const wanted = kindOf(entry.key) === "img" && entry.size > 0 && entry.size <= IMAGE_BYTES;
+  const wanted = kindOf(entry.key) === "img" && entry.size > 0 && (entry.size <= IMAGE_BYTES || mayHavePreview(entry));
   useEffect(() => (wanted ? thumbnails.add(canvas.current, entry, () => setDrawn(true)) : undefined), []);
   return html`<div class="thumbnail ${drawn ? "drawn" : ""}"><${Icon} name=${iconOf(entry.key)} />
     ${wanted && html`<canvas ref=${canvas} width="1" height="1" aria-hidden="true"></canvas>`}</div>`;

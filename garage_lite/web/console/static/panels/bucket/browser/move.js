@@ -132,6 +132,7 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
       ${single && html`<${NameField} name=${sanitizeName(oldName)} isFile=${!isFolder(single)} focus=${mode === "rename"} />`}
       ${mode !== "rename" && html`<label class="check"><input type="checkbox" name="replace" />${t("browser.replace")}</label>`}
       ${verb === "move" && ["Enabled", "Suspended"].includes(bucket.versioning) && html`<p class="hint">${t("browser.versions_stay")}</p>`}
+      ${verb === "move" && bucket.shareLinks?.count > 0 && html`<p class="hint">${t("browser.links_end")}</p>`}
       ${merging && html`<${Notice} kind="warn">${t("browser.merge", { name: sanitizeName(baseName(merging)) })}<//>`}
       ${!done && html`<${ErrorNotice} error=${error} />`}
       <div class="actions"><button type="button" class="button" onClick=${close}>${t("cancel")}</button>

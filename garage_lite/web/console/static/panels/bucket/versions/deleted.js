@@ -14,9 +14,10 @@ const WANTED = 100;
 const REQUESTS_MAX = 40;
 /** Longer lists are replaced by their continuation, so that the page stays responsive. */
 const SHOWN_MAX = 1000;
+const NATURAL = new Intl.Collator(undefined, { numeric: true });
 
 /** Search for deleted files. Returns {objects, next, busy, error, more, reload, drop}. */
-function useDeleted(bucket, prefix) {
+function useDeleted(bucket, prefix, search) {
   const [state, setState] = useState({ objects: [], busy: true });
   const latestRequest = useRef(0);
   const load = async (before, after) => {
@@ -25,7 +26,7 @@ function useDeleted(bucket, prefix) {
     let found = 0;
     try {
       for (let count = 0; count < REQUESTS_MAX && found < WANTED; count += 1) {
-        const page = await request(`/api/objects/${bucket}/deleted`, { query: { prefix, after } });
+        const page = await request(`/api/objects/${bucket}/deleted`, { query: { prefix, search, after } });
         if (requestId !== latestRequest.current) return;
         setState((now) => ({ ...now, objects: [...now.objects, ...page.objects], next: page.next }));
         found += page.objects.length;
@@ -39,7 +40,7 @@ function useDeleted(bucket, prefix) {
   useEffect(() => {
     load([]);
     return () => { latestRequest.current += 1; };
-  }, [bucket, prefix]);
+  }, [bucket, prefix, search]);
   return {
     ...state,
     reload: () => load([]),
@@ -50,7 +51,8 @@ function useDeleted(bucket, prefix) {
 
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
-  const list = useDeleted(bucket.id, at);
+  const words = query.get("search") ?? "";
+  const list = useDeleted(bucket.id, at, words);
   const [history, setHistory] = useState(null);
   const isOpen = useRef(true);
   useEffect(() => () => { isOpen.current = false; }, []);
@@ -71,15 +73,15 @@ export function Tab({ bucket, query, reload }) {
   });
   const search = (event) => {
     event.preventDefault();
-    go("buckets", bucket.id, "deleted", { at: new FormData(event.target).get("prefix") });
+    go("buckets", bucket.id, "deleted", { search: new FormData(event.target).get("search") });
   };
-  const { objects } = list;
+  const objects = [...list.objects].sort((a, b) => NATURAL.compare(a.key, b.key));
   return html`
-    <div class="spread"><div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
+    <div class="spread"><div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")} ${t("versions.moved_hint")}</p></div>
       <a class="button" href=${to("buckets", bucket.id, "files", { at: at.replace(/[^/]*$/, "") })}><${Icon} name="back" />${t("versions.back")}</a></div>
     <form class="files-head" onSubmit=${search}>
-      <label class="search"><span class="hidden-text">${t("versions.prefix")}</span><${Icon} name="search" />
-        <input key=${at} type="search" name="prefix" placeholder=${t("versions.prefix")} defaultValue=${at} autocapitalize="none" /></label>
+      <label class="search"><span class="hidden-text">${t("versions.words")}</span><${Icon} name="search" />
+        <input key=${at + words} type="search" name="search" placeholder=${t("versions.words")} defaultValue=${words || at} autocapitalize="none" /></label>
       <button class="button">${t("versions.search")}</button>
       ${objects.length > 1 && html`<${AsyncButton} class="button" run=${() => restore(objects)}>${t("versions.restore_listed", { n: objects.length })}<//>`}
     </form>
@@ -91,7 +93,7 @@ export function Tab({ bucket, query, reload }) {
           <${AsyncButton} class="button small" run=${() => restore([object])}>${t("versions.restore")}<//></div></li>`)}</ul>`}
     ${list.busy ? html`<${Spinner} />` : list.next
       ? html`<div class="actions middle"><button class="button" onClick=${list.more}>${t("versions.search_on")}</button></div>`
-      : !objects.length && !list.error && html`<div class="card empty"><h2>${t(at ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`}
+      : !objects.length && !list.error && html`<div class="card empty"><h2>${t(at || words ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`}
     ${history !== null && html`<${HistoryDialog} bucket=${bucket} name=${history} close=${() => setHistory(null)}
       changed=${() => { list.reload(); reload(); }} />`}`;
 }

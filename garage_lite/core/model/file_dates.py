@@ -1,0 +1,37 @@
+"""The date that a file had before it was uploaded, in the metadata that rclone and s3fs use.
+
+S3's own date is that of the upload or the copy, and lifecycle rules and locks count from it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from garage_lite.core.limits import METADATA_BYTES_MAX
+
+_USER_METADATA: Final = "x-amz-meta-"
+_HEADER: Final = f"{_USER_METADATA}mtime"
+_SECONDS: Final = r"([0-9]{1,10})(?:\.([0-9]+))?"
+"""Seconds since 1970. A longer number is in some other unit."""
+
+Headers = tuple[tuple[str, str], ...]
+
+
+def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int) -> int:
+    """Return the date in a version's headers, or `default_ms` if they have no valid one."""
+    for name, value in headers:
+        if name == _HEADER and (match := re.fullmatch(_SECONDS, value)):
+            return int(match[1]) * 1000 + int((match[2] or "").ljust(3, "0")[:3])
+    return default_ms
+
+
+def with_file_date(headers: Headers, date_ms: int) -> Headers:
+    """Add a date, unless the headers have one or have no room for it."""
+    value = f"{date_ms // 1000}.{date_ms % 1000:03}"
+    if _HEADER in dict(headers) or not re.fullmatch(_SECONDS, value):
+        return headers
+    dated = (*headers, (_HEADER, value))
+    text = "".join(name + value for name, value in dated if name.startswith(_USER_METADATA))
+    return dated if len(text.encode(errors="replace")) <= METADATA_BYTES_MAX else headers
