@@ -83,6 +83,7 @@ def video(
     (tmp_path / "config.json").write_text(json.dumps(storage))
     made = content(12 * 2**20 + 5)
     (tmp_path / "video").write_bytes(made)
+    node.cli("bucket", "object-acls", bucket, "--enable")
     run("node", NODE / "peertube.mjs", tmp_path / "config.json", tmp_path / "video")
     node.show(bucket)
     origin = {"https://peertube.example.org": node.origin(page_bucket)}

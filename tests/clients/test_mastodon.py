@@ -14,8 +14,10 @@ pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 SCRIPT = Path(__file__).parent / "scripts" / "mastodon.rb"
 
 
-def test_mastodon(run: Run, site: Site, bucket: str, tmp_path: Path) -> None:
+def test_mastodon(run: Run, site: Site, s3, bucket: str, tmp_path: Path) -> None:
     need("ruby")
+    acls_on = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=acls_on)
     media = tmp_path / "media"
     media.write_bytes(content(11 * 2**20 + 3))
     lines = ours(shown("mastodon", "ini"), site, {"mastodon-media": bucket}).splitlines()

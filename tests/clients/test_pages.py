@@ -85,6 +85,8 @@ def test_duplicity(run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_p
     settings = script[: script.index("duplicity ")]
     # Restore without the archive cache, as on a new machine.
     restore = f"{settings}duplicity $S3 restore $TARGET {tmp_path}/back"
+    (tmp_path / "other").mkdir()
+    run("sh", "-ec", f"cp ~/.duplicity-passphrase {tmp_path}/other")
     run("sh", "-ec", restore, HOME=str(tmp_path / "other"))
     assert files_of(tmp_path / "back") == files_of(tree)
 

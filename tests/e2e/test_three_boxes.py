@@ -147,9 +147,8 @@ def see_why_the_port_stays_closed(page: Page) -> None:
     press(page.get_by_role("dialog"), "close")
 
 
-def keep_versions(page: Page) -> None:
+def check_versioning(page: Page) -> None:
     open_bucket(page, "settings")
-    page.get_by_label(t("versions.keep")).click()
     expect(page.get_by_text(t("versions.is_enabled"))).to_be_visible()
 
 
@@ -185,7 +184,7 @@ def test_set_up_pair_lose_replace_and_restore(network, boxes, tmp_path):
         watched.hosts.add(SPARE_NAME)
         watched.tolerated = ["503 (Service Unavailable)"]
         set_up(page, first)
-        keep_versions(page)
+        check_versioning(page)
         upload(page, "before.bin")
         see_why_the_port_stays_closed(page)
 

@@ -32,9 +32,9 @@ async function store(name, Body, ACL) {
   return Key;
 }
 
-// A video and its playlist, as configured; then with the ACLs that are PeerTube's default.
+// A video and its playlist, and two files whose privacy differs.
 const { public: open, private: hidden } = storage.upload_acl;
-assert.deepEqual([open, hidden], [null, null]);
+assert.deepEqual([open, hidden], ["public-read", "private"]);
 const key = await store("video.mp4", createReadStream(path), open);
 await store("master.m3u8", "#EXTM3U\n", open);
 await store("acl.mp4", createReadStream(path), "public-read");
@@ -53,10 +53,13 @@ const answer = await fetch(await getSignedUrl(client, download, { expiresIn: 360
 assert.equal(answer.headers.get("content-disposition"), 'attachment; filename="My video.mp4"');
 assert.ok(Buffer.from(await answer.arrayBuffer()).equals(video));
 
-// A change of privacy, when ACLs are set.
+// A change of privacy.
 const privacy = (ACL) => send(PutObjectAclCommand, { Key: `${prefix}acl.mp4`, ACL });
 await privacy("private");
-await assert.rejects(privacy("public-read"), { name: "NotImplemented" });
+const anonymous = async () => (await fetch(`${storage.endpoint}/${Bucket}/${prefix}acl.mp4`, { method: "HEAD" })).status;
+assert.equal(await anonymous(), 403);
+await privacy("public-read");
+assert.equal(await anonymous(), 200);
 
 const listed = await send(ListObjectsV2Command, { Prefix: `${prefix}acl` });
 assert.equal(listed.Contents.length, 2);

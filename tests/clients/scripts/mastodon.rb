@@ -46,11 +46,9 @@ same!([answer.code, Digest::SHA256.hexdigest(answer.body)], ["200", digest])
 
 # Suspension of an account: one object made private, then public again.
 original.acl.put(acl: "private")
-begin
-  original.acl.put(acl: acl)
-  raise "an ACL that nothing heeds was taken"
-rescue Aws::S3::Errors::NotImplemented
-end
+same!(Net::HTTP.get_response(URI(original.public_url)).code, "403")
+original.acl.put(acl: acl)
+same!(Net::HTTP.get_response(URI(original.public_url)).code, "200")
 
 same!(bucket.objects(prefix: "media_attachments/").map(&:key).sort, [original.key, big.key].sort)
 bucket.delete_objects(delete: { objects: [original, big, copy].map { |each| { key: each.key } } })

@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+
 import pytest
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.handlers.snippets import (
+    EXAMPLE_HOST,
+    EXAMPLE_KEY,
+    EXAMPLE_SECRET,
+    BucketAccess,
+    snippets,
+)
 from garage_lite.web.console.state.machine import DataLocation
 from garage_lite.web.console.state.wizard_state import (
     PAGES,
@@ -15,13 +25,6 @@ from garage_lite.web.console.state.wizard_state import (
     WizardState,
 )
 from garage_lite.web.console.wizard.bucket import PURPOSES
-from garage_lite.web.console.wizard.snippets import (
-    EXAMPLE_HOST,
-    EXAMPLE_KEY,
-    EXAMPLE_SECRET,
-    BucketAccess,
-    snippets,
-)
 from garage_lite.web.console.wizard.storage import capacity_of
 from tests.sim.harness.files import SimFiles
 
@@ -92,6 +95,26 @@ def test_snippets_hold_this_node_and_nothing_of_the_examples(bucket: str) -> Non
         assert EXAMPLE_SECRET not in text and EXAMPLE_HOST not in text and "3900" not in text
         assert "region" not in text or "home" in text or name == "cyberduck", name
         assert bucket in text or name == "rclone", name
+
+
+def test_snippets_for_a_folder_keep_its_name_as_text_and_generate_a_password(tmp_path) -> None:
+    prefix = "Paul's $(exit 1) files/"
+    access = BucketAccess("http://box:3900", "garage", "laptop", "GKmine", "secret", None, prefix)
+    found = {each.name: each.text for each in snippets(access)}
+    assert set(found) == {"aws", "rclone", "restic", "cyberduck"}
+    programs = 'restic() { echo "$RESTIC_REPOSITORY"; }; aws() { echo "$3"; }\n'
+
+    def run(name, home):
+        (tmp_path / home).mkdir(exist_ok=True)
+        settings = os.environ | {"HOME": str(tmp_path / home)}
+        command = ["sh", "-ec", programs + found[name]]
+        return subprocess.check_output(command, env=settings, text=True).splitlines()
+
+    assert run("aws", "a")[1] == f"s3://laptop/{prefix}"
+    first, again, other = (run("restic", home) for home in "aab")
+    assert first[1] == f"s3:http://box:3900/laptop/{prefix}laptop"
+    assert first == again != other
+    assert (tmp_path / "a/.restic-password").stat().st_mode & 0o777 == 0o600
 
 
 def test_snippets_use_https_and_the_website_of_a_public_domain() -> None:

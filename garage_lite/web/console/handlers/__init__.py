@@ -4,6 +4,7 @@ home             the root page
 audit            the names in audit entries, and the log's endpoint
 login            login, logout, sessions, password and language
 endpoints        URLs of the S3 and website endpoints
+snippets         configuration snippets for applications
 traffic          data for the traffic charts
 host             the host's clock, Wi-Fi, name, power and support report
 addresses        an appliance's addresses for other nodes and for the console

@@ -1,14 +1,19 @@
-"""The URLs at which the user's applications reach this node."""
+"""The URLs at which the user's applications reach this node, and their settings."""
 
 from __future__ import annotations
 
+import re
+from dataclasses import asdict
 from typing import Final
 from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from garage_lite.web.admin.handlers.addresses import public_s3_url
-from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.web.admin.handlers.access_keys import existing_key
+from garage_lite.web.admin.handlers.addresses import public_s3_url, public_site_url
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.console.handlers.snippets import BucketAccess, snippets
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
 
@@ -51,7 +56,27 @@ async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     return as_json({"here": here, "rootDomain": facts.site_root_domain, "public": public})
 
 
+def bucket_access(ctx: RequestContext, key: AccessKey, path: str) -> BucketAccess:
+    """`path` is a bucket's name, which a slash and a prefix may follow. Raises AdminError."""
+    admin, (bucket, _, prefix) = ctx.node.admin, path.partition("/")
+    if not re.fullmatch(r"[A-Za-z0-9._-]+", bucket):
+        raise bad_request("`path` must begin with the name of a bucket")
+    place = s3_endpoint(ctx), admin.facts.region, bucket
+    return BucketAccess(*place, key.id, key.secret, public_site_url(admin, bucket), prefix)
+
+
+async def show_applications(ctx: RequestContext) -> web.StreamResponse:
+    """Return the settings with which applications reach `path` with the access key `key`."""
+    query, t = ctx.request.query, ctx.t
+    key = existing_key(ctx.node.admin, query.get("key", ""))
+    access = bucket_access(ctx, key, query.get("path", ""))
+    lines = (f"{t(f'connect.{name}')}: {value}" for name, value in access.facts.items())
+    found = [asdict(each) | {"hints": each.hints(t)} for each in snippets(access)]
+    return as_json({"summary": "\n".join(lines), "snippets": found})
+
+
 ROUTES: Final = (
     Route("GET", "/api/endpoints", show),
     Route("GET", "/api/endpoints/sites", show_sites),
+    Route("GET", "/api/endpoints/applications", show_applications),
 )

@@ -38,6 +38,7 @@ _PANEL_SECTIONS: Final = """
 """
 DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
+    "applications.",
     "browser.",
     "cluster_key.",
     "destination.",

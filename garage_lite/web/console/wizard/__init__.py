@@ -12,6 +12,5 @@ bucket            step 5: first bucket and access key
 connect           step 6: application settings and a test
 backup_choice     restore from a backup: choose the backup
 restore           restore from a backup: target, progress and result
-snippets          configuration snippets for applications
 smoke_test        stores, reads and deletes an object over S3
 """

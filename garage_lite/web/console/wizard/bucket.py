@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import unicodedata
 from html import escape
 from typing import Any, Final
 
@@ -32,6 +34,18 @@ _PUBLIC_CORS_RULE: Final = {
     "AllowedOrigin": ["*"],
     "AllowedMethod": ["GET", "HEAD"],
     "AllowedHeader": ["*"],
+    "ExposeHeader": ["Content-Range", "Content-Length", "ETag"],
+    "MaxAgeSeconds": 3600,
+}
+ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
+"""These applications hide single objects from the website with the ACL `private`."""
+VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
+KEPT_DAYS: Final = 30
+_EXPIRY_RULE: Final = {
+    "ID": "expire-old-versions",
+    "Status": "Enabled",
+    "NoncurrentVersionExpiration": {"NoncurrentDays": KEPT_DAYS},
+    "Expiration": {"ExpiredObjectDeleteMarker": True},
 }
 
 
@@ -48,27 +62,37 @@ async def make(ctx: RequestContext) -> web.StreamResponse:
     purpose = fields.get("purpose", "")
     if purpose not in PURPOSES:
         purpose = "other"
-    name = plain(fields.get("bucket", "")).lower() or PURPOSES[purpose]
+    name = typed_name(fields.get("bucket", "")) or PURPOSES[purpose]
     if name == ctx.progress.drafts.get("bucket"):
         return see_other(ctx.progress.page())
     encrypt, vault = "encrypt" in fields, purpose == "backups" and "vault" in fields
     try:
         if encrypt != await _encrypts_new_buckets(ctx):
             await call(ctx.node.admin, "SetNewBucketEncryption", {"enabled": encrypt})
-        key_id = await _make(ctx, name, public=purpose in PUBLIC_PURPOSES, vault=vault)
+        key_id = await _make(ctx, name, purpose, vault=vault)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
         wrong = ctx.t("bucket.taken") if taken else ctx.message(error.message)
         return _page(ctx, purpose, name, wrong=wrong, encrypt=encrypt, vault=vault)
-    await ctx.progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
+    await ctx.progress.save_drafts(bucket=name, purpose=purpose, key=key_id, vault="yes" * vault)
     return see_other(ctx.progress.page())
+
+
+def typed_name(text: str) -> str:
+    """Turn "Family Photos" into family-photos, and a site's address into its domain, like
+    `bucketName` in static/typed.js. A domain keeps its accents, and is refused for them."""
+    name = re.sub(r"^https?://|/$", "", plain(text).lower())
+    if "." in name:
+        return name
+    bare = re.sub("[\u0300-\u036f']", "", unicodedata.normalize("NFD", name))
+    return re.sub(r"[\s_]+", "-", bare)
 
 
 async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
     return bool((await call(ctx.node.admin, "GetNewBucketEncryption", None))["enabled"])
 
 
-async def _make(ctx: RequestContext, name: str, *, public: bool, vault: bool) -> str:
+async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) -> str:
     """Create the bucket and its access key, and return the key's id.
 
     Raises AdminError. A retry reuses the bucket that the first attempt created.
@@ -83,7 +107,14 @@ async def _make(ctx: RequestContext, name: str, *, public: bool, vault: bool) ->
         await call(admin, "SetBucketEncryption", {"bucketId": bucket["id"], "enabled": encrypt})
     if vault:
         return str((await call(admin, "CreateVault", {"globalAlias": name}))["key"]["accessKeyId"])
-    if public:
+    enabled = {"bucketId": bucket["id"], "enabled": True}
+    if purpose in VERSIONED_PURPOSES:
+        await call(admin, "SetBucketVersioning", enabled)
+        rules = {"lifecycleRules": [_EXPIRY_RULE]}
+        await call(admin, "UpdateBucket", {"id": bucket["id"], "body": rules})
+    if purpose in ACL_PURPOSES:
+        await call(admin, "SetBucketObjectAcls", enabled)
+    if purpose in PUBLIC_PURPOSES:
         access = {"enabled": True, "indexDocument": "index.html"}
         body = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
         await call(admin, "UpdateBucket", {"id": bucket["id"], "body": body})
@@ -108,7 +139,8 @@ def _page(
         f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
         f' data-name="{proposed}"{" checked" if purpose == chosen else ""}><span>'
         f"<strong>{escape(t(f'bucket.for_{purpose}'))}</strong>"
-        f'<span class="soft">{escape(t(f"bucket.for_{purpose}_hint"))}</span></span></label>'
+        f'<span class="soft">{escape(t(f"bucket.for_{purpose}_hint", days=KEPT_DAYS))}</span>'
+        "</span></label>"
         for purpose, proposed in PURPOSES.items()
     )
     body = (

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.admin.handlers.access_keys import existing_key
-from garage_lite.web.admin.handlers.addresses import public_s3_url, public_site_url
+from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.handlers.durability import (
     durability_json,
     durability_text,
@@ -17,12 +17,16 @@ from garage_lite.web.admin.handlers.durability import (
     zone_warnings,
 )
 from garage_lite.web.admin.handlers.health_reports import cluster_state
-from garage_lite.web.console.handlers.endpoints import s3_endpoint
+from garage_lite.web.console.handlers.endpoints import bucket_access
+from garage_lite.web.console.handlers.snippets import (
+    BucketAccess,
+    Snippet,
+    snippets,
+)
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard.smoke_test import run_smoke_test
-from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, BucketAccess, Snippet, snippets
 from garage_lite.web.console.wizard.steps import step, step_page
 
 _APPLICATION_BY_PURPOSE: Final = {
@@ -40,7 +44,8 @@ _APPLICATION_BY_PURPOSE: Final = {
 async def test(ctx: RequestContext) -> web.StreamResponse:
     region, now_s = ctx.node.admin.facts.region, ctx.console.clock.now_us() // 1_000_000
     host = f"127.0.0.1:{ctx.machine.s3_port}"
-    error = await run_smoke_test(host, ctx.progress.drafts["bucket"], _key(ctx), region, now_s)
+    bucket, is_vault = ctx.progress.drafts["bucket"], bool(ctx.progress.drafts.get("vault"))
+    error = await run_smoke_test(host, bucket, _key(ctx), region, now_s, is_vault=is_vault)
     if error:
         text = notice(ctx.t("connect.failed", why=error), "bad")
     else:
@@ -60,12 +65,7 @@ def _key(ctx: RequestContext) -> AccessKey:
 
 
 async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> web.Response:
-    t, key = ctx.t, _key(ctx)
-    admin, bucket = ctx.node.admin, ctx.progress.drafts["bucket"]
-    site_url = public_site_url(admin, bucket)
-    access = BucketAccess(
-        s3_endpoint(ctx), admin.facts.region, bucket, key.id, key.secret, site_url
-    )
+    t, access = ctx.t, bucket_access(ctx, _key(ctx), ctx.progress.drafts["bucket"])
     opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
     first, second = ("", "primary") if worked else ("primary", "")
@@ -82,25 +82,16 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
 
 
 def _facts(ctx: RequestContext, access: BucketAccess) -> str:
-    rows = (
-        ("endpoint", access.endpoint),
-        ("region", access.region),
-        ("bucket", access.bucket),
-        ("key", access.key_id),
-        ("secret", access.secret),
-    )
     items = "".join(
         f'<dt>{escape(ctx.t(f"connect.{name}"))}</dt><dd class="secret">'
         f"<code data-copy{' data-hide' if name == 'secret' else ''}>{escape(value)}</code></dd>"
-        for name, value in rows
+        for name, value in access.facts.items()
     )
     return f'<dl class="facts">{items}</dl><p class="hint">{escape(ctx.t("connect.again"))}</p>'
 
 
 def _snippet(ctx: RequestContext, snippet: Snippet, opened: bool) -> str:
-    more = ""
-    if EXAMPLE_DOMAIN in snippet.text:
-        more = f'<p class="hint">{escape(ctx.t("connect.domain", domain=EXAMPLE_DOMAIN))}</p>'
+    more = "".join(f'<p class="hint">{escape(hint)}</p>' for hint in snippet.hints(ctx.t))
     if snippet.page:
         text = escape(ctx.t("connect.more"))
         more += f'<p><a href="/manual/{snippet.page}" target="_blank">{text}</a></p>'

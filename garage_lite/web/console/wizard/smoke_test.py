@@ -14,19 +14,24 @@ OBJECT_KEY: Final = "garage-lite-test.txt"
 CONTENT: Final = b"If you can read this, it works.\n"
 
 
-async def run_smoke_test(host: str, bucket: str, key: AccessKey, region: str, now_s: int) -> str:
+async def run_smoke_test(
+    host: str, bucket: str, key: AccessKey, region: str, now_s: int, *, is_vault: bool
+) -> str:
     """Store, read and delete one object at `host` (host:port). Return "" on success, or else a
-    description of the failure."""
-    path = f"/{bucket}/{OBJECT_KEY}"
+    description of the failure. It deletes the version too, which a vault does not allow."""
+    path, query = f"/{bucket}/{OBJECT_KEY}", ""
     signer = Signer(key.id, key.secret, region, now_s)
     timeout = ClientTimeout(total=SECONDS_MAX)
     try:
         async with ClientSession(f"http://{host}", timeout=timeout) as session:
             for method, status in (("PUT", 200), ("GET", 200), ("DELETE", 204)):
-                headers = signer.headers((method, path, ""), {"host": host})
+                headers = signer.headers((method, path, query), {"host": host})
                 body = CONTENT if method == "PUT" else None
-                async with session.request(method, path, headers=headers, data=body) as response:
+                url = f"{path}?{query}" if query else path
+                async with session.request(method, url, headers=headers, data=body) as response:
                     content = await response.read()
+                if not is_vault and (version := response.headers.get("x-amz-version-id")):
+                    query = f"versionId={version}"
                 if response.status != status:
                     excerpt = content[:500].decode("utf-8", "replace")
                     return f"{method}: {response.status} {excerpt}"

@@ -10,6 +10,7 @@ import { go, to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { keyBucketName } from "../bucket/name.js";
+import { Applications } from "./applications.js";
 import { expiry } from "./expiry.js";
 
 const RIGHTS = ["read", "write", "owner"];
@@ -28,6 +29,7 @@ export function Key({ id }) {
     <${QueryResult} result=${result}>${(key) => html`
       <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div>${expiry(key)}</div></header>
       <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyDetails} made=${key} /></section>
+      <${Applications} accessKey=${key} />
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
         ${key.buckets.length || key.presets || key.policyBuckets ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
           <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>

@@ -7,6 +7,8 @@ the example values are replaced. This module does no I/O except reading the manu
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
@@ -35,6 +37,18 @@ class BucketAccess:
     secret: str
     site_url: str | None = None
     """The public address of the bucket's website, if it has one."""
+    prefix: str = ""
+    """The folder to which the key is limited, if it is."""
+
+    @property
+    def path(self) -> str:
+        return f"{self.bucket}/{self.prefix}"
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """The values that every application needs, by the names of their labels."""
+        place = {"endpoint": self.endpoint, "region": self.region, "bucket": self.bucket}
+        return place | {"key": self.key_id, "secret": self.secret}
 
     @property
     def is_secure(self) -> bool:
@@ -58,6 +72,15 @@ class Snippet:
     page: str = ""
     """The application's page in the manual."""
 
+    def hints(self, t: Callable[..., str]) -> list[str]:
+        """Return what the user must do besides pasting it. `t` translates."""
+        applies = {
+            "connect.password": "RESTIC_PASSWORD" in self.text,
+            "connect.domain": EXAMPLE_DOMAIN in self.text,
+            "connect.acls": "public-read" in self.text,
+        }
+        return [t(key, domain=EXAMPLE_DOMAIN) for key in applies if applies[key]]
+
 
 _PAGES: Final = (
     ("rclone", "rclone", "photos"),
@@ -68,6 +91,8 @@ _PAGES: Final = (
     ("peertube", "PeerTube", "peertube-videos"),
 )
 """For each application: its manual page, its display name, and the bucket name in its examples."""
+_FOR_FOLDERS: Final = ("rclone", "restic")
+"""The examples of the others need a whole bucket."""
 
 
 @cache
@@ -82,11 +107,16 @@ def snippets(access: BucketAccess) -> list[Snippet]:
     """Return a snippet for each known application."""
     found = [_aws(access)]
     for page, title, bucket in _PAGES:
+        if access.prefix and page not in _FOR_FOLDERS:
+            continue
         text = example(page)
         text = re.sub(r"(region(?:_name)?\W+|REGION=)garage\b", rf"\g<1>{access.region}", text)
         text = re.sub(rf"(?<![\w.-]){bucket}(?![\w.-])", access.bucket, text)
         text = _with_addresses(text, access, f"{bucket}.{EXAMPLE_DOMAIN}")
         text = text.replace(EXAMPLE_KEY, access.key_id).replace(EXAMPLE_SECRET, access.secret)
+        if access.prefix:
+            folder = shlex.quote(f"/{access.prefix}laptop")
+            text = text.replace("/laptop\n", f"{folder}\n")
         found.append(Snippet(page, title, text, f"applications/{page}"))
     return [*found, _cyberduck(access)]
 
@@ -108,13 +138,14 @@ def _with_addresses(text: str, access: BucketAccess, example_site: str) -> str:
 
 
 def _aws(access: BucketAccess) -> Snippet:
+    place = shlex.quote(f"s3://{access.path}")
     text = (
         f"export AWS_ACCESS_KEY_ID={access.key_id}\n"
         f"export AWS_SECRET_ACCESS_KEY={access.secret}\n"
         f"export AWS_DEFAULT_REGION={access.region}\n"
         f"export AWS_ENDPOINT_URL={access.endpoint}\n"
-        f"aws s3 cp photo.jpg s3://{access.bucket}/\n"
-        f"aws s3 ls s3://{access.bucket}/"
+        f"aws s3 cp photo.jpg {place}\n"
+        f"aws s3 ls {place}"
     )
     return Snippet("aws", "AWS CLI", text)
 
@@ -122,6 +153,6 @@ def _aws(access: BucketAccess) -> Snippet:
 def _cyberduck(access: BucketAccess) -> Snippet:
     text = (
         f"Server: {access.host}\nPort: {access.port}\nAccess Key ID: {access.key_id}\n"
-        f"Secret Access Key: {access.secret}\nPath: /{access.bucket}"
+        f"Secret Access Key: {access.secret}\nPath: /{access.path.rstrip('/')}"
     )
     return Snippet("cyberduck", "Cyberduck", text, "applications/cyberduck")

@@ -1,0 +1,53 @@
+"""Tests what the wizard's purposes protect, with the requests of applications and visitors."""
+
+import http.client
+import json
+from contextlib import closing
+
+from playwright.sync_api import expect
+
+from tests.clients.conftest import Site, boto_client
+from tests.e2e.backup_pages import SLOW, log_in, press
+from tests.e2e.browser import PASSWORD, opened, picture
+from tests.e2e.wizard_pages import ICON, box
+from tests.process import Key
+
+__all__ = ["box"]
+
+
+def client_after_wizard(browser, box, purpose, name):
+    box.set_up()
+    with opened(browser) as (page, watched):
+        watched.tolerated = [ICON]
+        log_in(page, box, PASSWORD)
+        page.locator(f"[name=purpose][value={purpose}]").check()
+        page.locator("[name=bucket]").fill(name)
+        picture(page, "purposes")
+        page.locator("main form .button.primary").click()
+        press(page, "Test the connection")
+        expect(page.get_by_text("It works")).to_be_visible(**SLOW)
+    key = json.loads(box.cli("json-api", "GetKeyInfo", '{"search": "GK", "showSecretKey": true}'))
+    return closing(boto_client(Site(box.endpoint, Key(key["accessKeyId"], key["secretAccessKey"]))))
+
+
+def test_a_deleted_file_is_kept_for_30_days(browser, box):
+    bucket = {"Bucket": "zoes-family-photos"}
+    with client_after_wizard(browser, box, "files", "Zoé’s Family Photos") as s3:
+        s3.put_object(**bucket, Key="cat", Body=b"meow")
+        s3.delete_object(**bucket, Key="cat")
+        assert [each["Key"] for each in s3.list_object_versions(**bucket)["Versions"]] == ["cat"]
+        (rule,) = s3.get_bucket_lifecycle_configuration(**bucket)["Rules"]
+    assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
+    assert rule["Expiration"] == {"ExpiredObjectDeleteMarker": True}
+
+
+def test_a_private_video_is_not_served(browser, box):
+    domain = "videos.example.org"
+    with client_after_wizard(browser, box, "peertube", "https://Videos.example.org/") as s3:
+        for acl, status in {"private": 403, "public-read": 200}.items():
+            s3.put_object(Bucket=domain, Key=acl, Body=b"video", ACL=acl)
+            with closing(http.client.HTTPConnection("127.0.0.1", box.web_port)) as visitor:
+                visitor.request("HEAD", f"/{acl}", headers={"Host": domain, "Origin": "http://a"})
+                with visitor.getresponse() as response:
+                    assert response.status == status
+    assert "Content-Range" in response.headers["Access-Control-Expose-Headers"]
