@@ -6,6 +6,7 @@ been compacted.
 
 from __future__ import annotations
 
+import glob
 import os
 from contextlib import closing, suppress
 from pathlib import Path
@@ -54,7 +55,9 @@ def pack_files(directory):
 
 def single_files(directory):
     """Return the files that hold one block each, including quarantined ones."""
-    return sorted(path for path in Path(directory).glob("??/??/*") if parse_name(path.name))
+    # Path.glob fails if the node removes an emptied folder meanwhile.
+    paths = (Path(directory, name) for name in glob.glob("??/??/*", root_dir=directory))
+    return sorted(path for path in paths if parse_name(path.name))
 
 
 def records_in(path, offset=0):
