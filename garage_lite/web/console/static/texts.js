@@ -111,7 +111,7 @@ export const sanitizeName = (name) =>
 const formats = new Map();
 
 /** The browser's variant of the language, such as en-GB. */
-const locale = () => navigator.languages.find((name) => /^..-[A-Z]{2}$/.test(name) && name.startsWith(language)) ?? language;
+export const locale = () => navigator.languages.find((name) => /^..-[A-Z]{2}$/.test(name) && name.startsWith(language)) ?? language;
 
 function formatOf(Kind, options) {
   const name = `${Kind.name} ${language} ${Object.values(options)}`;

@@ -2,10 +2,10 @@
 import { change, read } from "../../api.js";
 import { Job, useJobs } from "../../parts/job.js";
 import { ErrorNotice } from "../../parts/status.js";
-import { bytes, currentLanguage, sanitizeName, t } from "../../texts.js";
+import { bytes, locale, sanitizeName, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 
-export const withZone = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "long" });
+export const withZone = (when) => new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "long" });
 export const zoneHint = () => t("rewind.zone", { zone: Intl.DateTimeFormat().resolvedOptions().timeZone });
 
 /** Follows the job that this page started or, without one, the latest one that is no preview. */

@@ -4,7 +4,7 @@ import { change, read } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { reloadAfter } from "../../parts/toasts.js";
-import { bytes, currentLanguage, sanitizeName, t } from "../../texts.js";
+import { bytes, locale, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const ACTIONS = {
@@ -14,7 +14,7 @@ const ACTIONS = {
 };
 const TEXTS = { objects: "lifecycle.objects", versions: "rules.versions", unfinished: "lifecycle.unfinished" };
 
-const utcDate = (when) => new Date(when).toLocaleDateString(currentLanguage(), { dateStyle: "medium", timeZone: "UTC" });
+const utcDate = (when) => new Date(when).toLocaleDateString(locale(), { dateStyle: "medium", timeZone: "UTC" });
 
 /** Describe a rule in words: what it does, and then to which files. */
 export function describeRule(rule) {

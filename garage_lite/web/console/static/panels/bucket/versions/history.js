@@ -3,10 +3,10 @@ import { request, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Dialog } from "../../../parts/dialog.js";
 import { ErrorNotice, Notice, QueryResult, Tag } from "../../../parts/status.js";
-import { bytes, currentLanguage, sanitizeName, t } from "../../../texts.js";
+import { bytes, locale, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 
-const withSeconds = (when) => new Date(when).toLocaleString(currentLanguage(), { dateStyle: "medium", timeStyle: "medium" });
+const withSeconds = (when) => new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "medium" });
 
 /** `name` is the file's key. `changed()` is called after each restore or deletion. */
 export function HistoryDialog({ bucket, name, close, changed }) {
