@@ -1,6 +1,7 @@
 """Tests the jobs of automatic updates against a web server. The tests run each due job."""
 
 import errno
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +18,7 @@ from garage_lite.system import SystemEntropy
 from garage_lite.updates import key, package, trial
 from garage_lite.updates.program import InstallKind
 from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.handlers import update
 from garage_lite.web.console.state import update_methods
 from garage_lite.web.console.state.context import Console
 from tests.updates.programs import KEY
@@ -46,6 +48,7 @@ class Box:
 
         console = Console(LocalFiles(), str(self.directory), self, SystemEntropy(), OriginCheck([]))
         console.privileged = SimpleNamespace(path=str(self.directory), call=call)
+        self.console = console
         runner = WorkerRunner(self, lambda: self.is_sane)
         self.service = await service.AutoUpdate(console, runner, reason_to_wait).start()
         await self.service.stop()
@@ -86,6 +89,17 @@ async def test_it_looks_daily_and_says_nothing_about_itself(box):
     (path, headers), _ = box.releases.requests
     assert path == "/garage-lite.update" and headers.pop("User-Agent") == "garage-lite"
     assert set(headers) == {"Host", "Accept", "Accept-Encoding"}
+
+
+async def test_a_package_without_a_key_says_how_to_update_it(box, monkeypatch):
+    async def shown():
+        status = json.loads((await update.show(SimpleNamespace(console=box.console))).body)
+        return status["takesUpdates"], status.get("advice")
+
+    monkeypatch.setattr(key, "PUBLIC_KEY", "")
+    assert await shown() == (True, None)
+    monkeypatch.setattr(key, "SECOND_KEY", "")
+    assert await shown() == (False, "no_key")
 
 
 async def test_it_waits_for_the_owners_night_a_trusted_clock_and_its_turn(box):
