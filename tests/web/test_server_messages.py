@@ -100,11 +100,20 @@ def source_messages(root):
     return found - {None}
 
 
+def installer_reasons():
+    script = (SOURCE.parent / "packaging/debian/install-update").read_text()
+    return {re.sub(r"\$\w+", "{}", reason) for reason in re.findall(r'"(its? .*)"', script)}
+
+
+def test_every_reason_for_a_package_rollback_has_an_entry():
+    assert installer_reasons() and installer_reasons() <= catalog("fr").keys()
+
+
 def test_every_entry_is_a_message_in_the_source():
     known = source_messages(SOURCE) | {os.strerror(number) for number in errno.errorcode}
     # The S3 client puts a host before a phrase, and the other server's own words after it.
     known |= {f"{{}} {phrase} ({{}})" for phrase in known}
-    known.add(f"{PERMISSIONS}{{}}")
+    known |= {f"{PERMISSIONS}{{}}", *installer_reasons()}
     for outer, *values in COMPOSED:
         assert outer in known
         known.add(outer.format(*values, *["{}"] * outer.count("{}")))
