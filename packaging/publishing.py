@@ -16,7 +16,7 @@ from typing import Final
 
 import build
 import environment
-from builders import freezing, inventory, repository, security
+from builders import download_page, freezing, inventory, repository, security
 from builders.architectures import ARCHITECTURES, Architecture
 from builders.publisher import Publisher
 from builders.steps import Step
@@ -129,12 +129,13 @@ def replacing(output: Path) -> Iterator[Path]:
 
 
 def complete(folder: Path, url: str, gpg_key: str) -> None:
-    """Add the source, the apt repository, Imager's catalogue and the signed checksums."""
+    """Add the source, the apt repository, Imager's catalogue, the page and signed checksums."""
     name = f"garage-lite-{freezing.version()}"
     source = folder / f"{name}.tar.gz"
     environment.run(["git", "archive", f"--prefix={name}/", f"--output={source}", "HEAD"])
     repository.build(folder, folder / "apt", gpg_key)
     if any(imager.architecture(image) in imager.DEVICES for image in folder.glob("*.img.xz")):
         imager.write(folder, url, datetime.datetime.now(datetime.UTC).date())
+    download_page.write(folder, freezing.version())
     build.write_checksums(folder)
     repository.sign(folder / "SHA256SUMS", gpg_key)

@@ -27,7 +27,7 @@ def test_the_commands_of_the_manual(tmp_path, tree):
     (tmp_path / "cat.jpeg").write_bytes(b"a cat")
     holiday = tree.rename(tmp_path / "holiday")
     expected = {f"holiday/{name}": content for name, content in files_of(holiday).items()}
-    lines = shown("../container", "sh", 3).replace("http://localhost:9000", node.endpoint)
+    lines = shown("../container", "sh", 2).replace("http://localhost:9000", node.endpoint)
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(node.kill)
         node.start()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import lzma
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -15,9 +16,10 @@ import pytest
 
 import publishing
 import release
-from builders import freezing, repository
+from builders import freezing, inventory, repository
 from builders.architectures import ARCHITECTURES
 from garage_lite.updates.manifest import read_header
+from tests.clients.pages import shown
 
 CONTROL = """\
 Package: garage-lite
@@ -130,4 +132,21 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
     urls = [each["url"] for each in json.loads((folder / "imager.json").read_text())["os_list"]]
     assert urls == [f"https://example.org/a/garage-lite-1.0-arm{x}.img.xz" for x in ("64", "hf")]
     subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=folder, check=True)
-    subprocess.run(["gpg", "--verify", "SHA256SUMS.asc", "SHA256SUMS"], cwd=folder, check=True)
+    page = (folder / "index.html").read_text()
+    files = {*os.listdir(folder), "apt/garage-lite.asc"} - {"index.html", "apt"}
+    assert sorted(re.findall('href="(.*?)"', page)) == sorted(files)
+    assert re.search(r"Pi 2 \(armhf\)</h2>\n<ul>\n.*armhf.img.xz.*Image to flash", page)
+
+    def verifies():
+        """Follow the manual's steps in a folder with one download."""
+        steps = ["sh", "-c", shown("../install", "sh")]
+        settings = {**os.environ, "URL": folder.as_uri()}
+        return subprocess.run(steps, cwd=download.parent, env=settings).returncode == 0
+
+    download = Path(shutil.copy(folder / "garage-lite-1.0-arm64", tmp_path / "tree"))
+    assert verifies()
+    for place in (download, folder / download.name):
+        place.write_text("changed")
+    assert not verifies()
+    (folder / "SHA256SUMS").write_text(f"{inventory.sha256(download)}  {download.name}\n")
+    assert not verifies()

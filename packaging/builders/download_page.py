@@ -1,0 +1,77 @@
+"""Writes a release's index.html, because many static web servers don't list a folder."""
+
+from __future__ import annotations
+
+from html import escape
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from builders import licences, repository
+
+MACHINES: Final = {
+    "arm64": "Raspberry Pi 3 or 4",
+    "armhf": "Raspberry Pi 2",
+    "amd64": "64-bit PC or laptop",
+}
+PRODUCTS: Final = {
+    ".img.xz": "Image to flash, for a new box",
+    ".deb.update": "Update for a flashed box or the package",
+    ".deb": "Package for Debian 12 or 13",
+    "": "Single file for Linux",
+    ".update": "Update for the single file",
+    ".oci.tar": "Container image",
+}
+"""By what follows the architecture in the file's name."""
+PAGE: Final = """\
+<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>Garage Lite {version}</title>
+<style>
+body {{ font: 1rem/1.6 system-ui, sans-serif; max-width: 42rem; margin: auto; padding: 1rem;
+  overflow-wrap: anywhere }}
+</style>
+<h1>Garage Lite {version}</h1>
+<p>Write your machine's image to a card or USB stick with Raspberry Pi Imager. Connect the machine
+to your router, start it, and open <code>http://garage.local/</code>. The manual is at
+<code>http://garage.local/manual/</code>.</p>
+{machines}
+<h2>Other files</h2>
+<p>Garage Lite is licensed under {licence}. Its source is in the <code>.tar.gz</code> file.
+<code>SHA256SUMS</code> and the apt repository are signed with <a href="apt/{keyring}">this GnuPG
+key</a>.</p>
+<ul>
+<li><a href="SHA256SUMS">SHA256SUMS</a> and <a href="SHA256SUMS.asc">its signature</a>
+{others}</ul>
+"""
+
+
+def write(folder: Path, version: str) -> None:
+    """Link every file in the folder, and the checksums, which are written afterwards."""
+    others = sorted(path for path in folder.iterdir() if path.is_file())
+    machines = ""
+    for arch, machine in MACHINES.items():
+        products = {
+            path: label for end, label in PRODUCTS.items() for path in folder.glob(f"*{arch}{end}")
+        }
+        if products:
+            items = "".join(_item(path, label) for path, label in products.items())
+            machines += f"<h2>{machine} ({arch})</h2>\n<ul>\n{items}</ul>\n"
+            others = [path for path in others if path not in products]
+    page = PAGE.format(
+        version=escape(version),
+        machines=machines,
+        licence=licences.OWN,
+        keyring=repository.KEYRING,
+        others="".join(_item(path, path.name) for path in others),
+    )
+    (folder / "index.html").write_text(page)
+
+
+def _item(path: Path, label: str) -> str:
+    megabytes = round(path.stat().st_size / 1e6)
+    size = f" ({megabytes} MB)" if megabytes else ""
+    return f'<li><a href="{quote(path.name)}" download>{escape(label)}</a>{size}\n'
