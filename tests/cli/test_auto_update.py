@@ -30,6 +30,10 @@ def test_nodes_that_decide_at_once_take_turns_while_all_are_up(tmp_path, monkeyp
         assert not releases.requests
         last.stop()
         assert NEW in first.cli("auto-update", "check")
+        published, releases.files = releases.files, {}
+        with pytest.raises(AssertionError, match="HTTP 404"):
+            first.cli("auto-update", "install")
+        releases.files = published
         assert NEW in first.cli("auto-update", "install")
         cluster.until(lambda: "online and healthy" in first.cli("auto-update", "status"))
         described = of("GetUpdateStatus")["responses"]["200"]["content"]["application/json"]

@@ -31,8 +31,11 @@ async def check(context: Context, api: Api) -> int:
 
 
 async def install(context: Context, api: Api) -> int:
+    before = await api.on_node("GetUpdateStatus")
     found = await _checked(api)
-    if found["available"] is None:
+    # The error may also be that of an earlier download, which the owner is now repeating.
+    has_failed = found["error"] and found["checkedAt"] == before["checkedAt"]
+    if has_failed or found["available"] is None:
         return _print_status(found)
     version = found["available"]["version"]
     await api.on_node(
