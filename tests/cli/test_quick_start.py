@@ -33,7 +33,7 @@ def test_a_port_in_use_is_named_and_nothing_is_created(ports, tmp_path, capsys):
 
 def test_a_configured_node_is_left_alone(ports, tmp_path, capsys):
     assert main(["-c", str(tmp_path / "garage.toml"), "quick-start"]) == 1
-    assert "garage-lite server" in capsys.readouterr().err
+    assert f"garage-lite -c {tmp_path}/garage.toml server" in capsys.readouterr().err
     assert not list(tmp_path.iterdir())
 
 

@@ -38,10 +38,12 @@ def quick_start(context: Context) -> int:
 
     A later run has the same key and data. Nothing is created if a port is in use.
     """
-    if other := find_config_file(context.flags) or context.flags.volume:
+    file = find_config_file(context.flags)
+    if other := file or context.flags.volume:
+        words = ["-c", file, "server"] if file else ["server"]
         raise CommandFailed(
             f"quick-start is for a machine without a configuration, but this one uses {other}."
-            " If that node is not running yet, start it with: garage-lite server"
+            f" If that node is not running yet, start it with: garage-lite {shlex.join(words)}"
         )
     prepare_process(context)
     directory = embedded_directory(context.environ)
@@ -140,5 +142,5 @@ Store a file and read it back:
   echo Hello | {curl} -X PUT -H content-type:text/plain --data-binary @- {url}
   {curl} {url}
 
-Ctrl-C stops the node; its data stay in {os.path.dirname(path)}
+Ctrl-C stops the node; its data stays in {os.path.dirname(path)}
 """
