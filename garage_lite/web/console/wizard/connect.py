@@ -148,7 +148,7 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     has_one_copy = found["copies"] <= 1
     promise = durability_text(ctx.language, found)
     if not has_one_copy and (state.notices or state.problems):
-        promise = f"{t('survives.pending')} {promise}"
+        promise = f"{promise} {t('survives.pending')}"
     warnings = [zone_warning_text(each, ctx.language) for each in zone_warnings(current)]
     is_empty = "restored" in ctx.request.query and has_one_copy
     if is_empty:

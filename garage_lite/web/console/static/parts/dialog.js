@@ -49,8 +49,8 @@ export function FormDialog({ title, close, submit, action, danger, wide, childre
 }
 
 /** The password field for actions that require the password again. */
-export const Password = ({ autofocus = true }) => html`
-  <${Field} label=${t("settings.password")} name="password" type="password" required autofocus=${autofocus} autocomplete="current-password" />`;
+export const Password = ({ autofocus = true, label = t("settings.password") }) => html`
+  <${Field} label=${label} name="password" type="password" required autofocus=${autofocus} autocomplete="current-password" />`;
 
 /** A form field with its label and an optional hint. */
 export function Field({ label, hint, name, children, ...attributes }) {

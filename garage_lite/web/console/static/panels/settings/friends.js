@@ -80,7 +80,7 @@ function ImportDialog({ friend: { name }, close, next }) {
       ${choice("", t("storage.folder"), t("storage.elsewhere_hint"))}
       <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>
     ${!volume && html`<${Field} label=${t("backup.folder")} name="folder" required ...${VERBATIM} />`}
-    <${Password} autofocus=${false} /><//>`;
+    <${Password} label=${t("friends.own_password")} autofocus=${false} /><//>`;
 }
 
 const NameField = (attributes) => html`<${Field} label=${t("friends.name")} name="name" required maxlength="40" ...${attributes} />`;
@@ -91,7 +91,7 @@ function InviteDialog({ close, next }) {
   return html`<${FormDialog} title=${t("friends.invite")} action=${t("friends.make_code")} close=${close} submit=${submit}>
     <${NameField} autofocus />
     <${Field} label=${t("friends.space")} hint=${t("friends.space_hint")} name="space" type="number" min="0" step="any" required />
-    <${Password} autofocus=${false} /><//>`;
+    <${Password} label=${t("friends.own_password")} autofocus=${false} /><//>`;
 }
 
 const CodeDialog = ({ invitation: { name, code, addresses, isLocalOnly, expiresAt }, close }) => html`
@@ -117,7 +117,7 @@ function AddDialog({ close, next }) {
     <${NameField} />
     <${Field} label=${t("friends.return")} hint=${t("friends.return_hint")} name="space" type="number" min="0" step="any" />
     <${Check} label=${t("friends.carry")} hint=${t("friends.carry_hint")} name="isCarried" />
-    <${Password} autofocus=${false} /><//>`;
+    <${Password} label=${t("friends.own_password")} autofocus=${false} /><//>`;
 }
 
 /** `failure` is why the backup could not be scheduled when the friend was added. */
@@ -136,7 +136,7 @@ function ScheduleDialog({ friend, failure, close, next }) {
     ${failure && html`<${Notice} kind="warn">${isLocked ? t("friends.has_backup") : t("friends.not_scheduled", { why: failure.message })}<//>`}
     <p class="hint">${t("friends.encrypted")}</p>
     ${isLocked && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}
-    <${IntervalField} /><${Password} /><//>`;
+    <${IntervalField} /><${Password} label=${t("friends.own_password")} /><//>`;
 }
 
 function SheetDialog({ friend, sheet, isTyped, close }) {
@@ -152,5 +152,5 @@ function RemoveDialog({ friend: { name, here, there }, close, next }) {
   return html`<${FormDialog} title=${t("friends.remove_title", { name })} action=${t("friends.remove")} danger close=${close} submit=${submit}>
     <p>${t("friends.remove_hint")}</p>${there && html`<${Notice} kind="warn">${t("friends.remove_there")}<//>`}
     ${here && here.used !== 0 && html`<${Check} label=${t("friends.delete")} hint=${t("friends.delete_hint", here)} name="deleteBackup" />`}
-    <${Password} /><//>`;
+    <${Password} label=${t("friends.own_password")} /><//>`;
 }
