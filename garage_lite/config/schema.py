@@ -336,7 +336,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     ),
     "cluster_key_file": Key(
         _path,
-        "the file that holds the cluster keys; put it on another disk than the data. Without"
+        "the file that holds the cluster keys; keep it off the data's disk. Without"
         " it, `cluster_keys` in `metadata_dir`, or on an appliance beside `garage.toml`",
     ),
     "metadata_fsync": Key(_bool, "acknowledge only metadata that is on stable storage"),
@@ -404,8 +404,8 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
         _one_of("secret", "explicit", "restored"),
         'who may be a member: `"secret"`, whoever holds the secret and was not removed;'
         ' `"explicit"`, only who was also named by `node connect`, `node invite` or'
-        ' `bootstrap_peers`; `"restored"`, which `recovery-kit restore` writes, the same once'
-        " another node has told who that is",
+        ' `bootstrap_peers`; `"restored"`, which `recovery-kit restore` writes, acts as'
+        ' `"explicit"` once the node has the list of members from a peer',
     ),
     "rpc_bind_addr": Key(
         _address, "where other nodes and the commands find this node", required=True

@@ -13,7 +13,7 @@ _SHELLS: Final = {
 COMMANDS: Final = (
     command(
         "convert-db",
-        "Convert a metadata database",
+        "Not needed here: to move from Garage, use import",
         Option(("-i",), "Input path", "PATH", required=True),
         Option(("-a",), "Input engine", "ENGINE", required=True),
         Option(("-o",), "Output path", "PATH", required=True),

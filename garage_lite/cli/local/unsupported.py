@@ -11,7 +11,7 @@ def convert_db(context: Context) -> None:
     raise CommandFailed(
         "There is nothing to convert: Garage Lite has its own metadata store and reads neither "
         "LMDB nor SQLite. To move data from Garage, run both and copy the objects over S3, for "
-        "example with `rclone sync`."
+        "example with `garage-lite import`."
     )
 
 
