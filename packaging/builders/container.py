@@ -107,7 +107,7 @@ def build(frozen: Frozen, arch: Architecture, target: Path, cache: Cache | None)
     version = freezing.version()
     components = licences.of_unpacked(root, DEBIAN_FILES, arch.debian, roots.SUITE)
     if cache is None:  # a build for the tests saves these downloads
-        components += licences.of_static_libraries(root, DEBIAN_FILES, arch.debian)
+        components += licences.of_static_libraries(root, DEBIAN_FILES, arch.debian, roots.SUITE)
     components += frozen.components
     program = _program_files(frozen.directory)
     program[f"/usr/share/doc/garage-lite/{licences.FILE}"] = licences.notice(components).encode()

@@ -21,6 +21,7 @@ OWN: Final = "AGPL-3.0-or-later"
 FILE: Final = "LICENSES.txt"
 PYINSTALLER_TEXT: Final = "opt/tools/PyInstaller/COPYING.txt"
 _APACHE_TEXT: Final = "usr/share/common-licenses/Apache-2.0"
+_VERSION_SUFFIX: Final = re.compile(r"-[\d.]+$")
 _VENDOR: Final = environment.ROOT / "garage_lite/web/console/static/vendor"
 _COMPILED_IN: Final = {
     "aiohttp": ("llhttp", "MIT", "opt/run/aiohttp-*/**/llhttp/LICENSE"),
@@ -161,19 +162,34 @@ def of_unpacked(root: Path, names: Iterable[str], arch: str, suite: str) -> list
     return [of_debian(root, name, versions[name], arch, suite) for name in sorted(names)]
 
 
-def of_static_libraries(root: Path, names: Iterable[str], arch: str) -> list[Component]:
+def of_static_libraries(root: Path, names: Iterable[str], arch: str, suite: str) -> list[Component]:
     """The source packages that Debian compiled into these packages, such as lego's Go modules.
 
     This downloads the smallest package of each, and adds its documents to `root`.
     """
-    with archive.opened(roots.sources(roots.SUITE), arch) as debian:
-        by_size = sorted(debian.packages(), key=lambda each: -int(each["Size"]))
-        packages = {each["Package"]: each for each in by_size}
-        smallest = {each.get("Source", name).split()[0]: name for name, each in packages.items()}
-        listed = " ".join(packages[name].get("Static-Built-Using", "") for name in names)
-        used = sorted(set(re.findall(r"(\S+) \(= (\S+)\)", listed)))
-        debian.unpack_documents([smallest[source] for source, _ in used], root)
+    with archive.opened(roots.sources(suite), arch) as debian:
+        used = static_sources(debian.packages(), set(names))
+        debian.unpack_documents(sorted({package for _, _, package in used}), root)
     return [
-        of_debian(root, smallest[source], version, "source", roots.SUITE)._replace(name=source)
-        for source, version in used
+        of_debian(root, package, version, "source", suite)._replace(name=source)
+        for source, version, package in used
     ]
+
+
+def static_sources(packages: list[dict[str, str]], names: set[str]) -> list[tuple[str, str, str]]:
+    """Each source package in these packages, its version, and a package that has its licence."""
+    smallest: dict[str, str] = {}
+    # A package that needs another's exact version may have only a link to that one's documents.
+    for each in sorted(packages, key=lambda p: ("(= " in p.get("Depends", ""), int(p["Size"]))):
+        source = each.get("Source", each["Package"]).split()[0]
+        smallest.setdefault(source, each["Package"])
+        smallest.setdefault(_VERSION_SUFFIX.sub("", source) + "-*", each["Package"])
+    listed = (each.get("Static-Built-Using", "") for each in packages if each["Package"] in names)
+    found = []
+    for source, version in sorted(set(re.findall(r"(\S+) \(= (\S+)\)", " ".join(listed)))):
+        # Debian keeps no packages of an earlier compiler, such as golang-1.21.
+        package = smallest.get(source) or smallest.get(_VERSION_SUFFIX.sub("-*", source))
+        if package is None:
+            raise SystemExit(f"the licence of {source} is missing: Debian has no package of it")
+        found.append((source, version, package))
+    return found

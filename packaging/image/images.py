@@ -22,6 +22,8 @@ def build(arch: Architecture, package: Path, target: Path) -> Path:
     root = work / "root"
     system.make(root, arch, package)
     components = system.components(root)
+    names = [each.name for each in components]
+    components += system.add_static_licences(root, arch, names, work / "documents")
     raw = work / f"garage-lite-{freezing.version()}-{arch.debian}.img"
     if arch.debian == "amd64":
         components += pc.build(arch, root, work, raw)

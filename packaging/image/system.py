@@ -126,6 +126,18 @@ def components(root: Path) -> list[licences.Component]:
     ]
 
 
+def add_static_licences(
+    root: Path, arch: Architecture, names: list[str], work: Path
+) -> list[licences.Component]:
+    """Give the system the licences of what is compiled into these packages, and return that."""
+    shutil.copytree(root / "usr/share/common-licenses", work / "usr/share/common-licenses")
+    found = licences.of_static_libraries(work, names, arch.debian, SUITE)
+    folder = root / "usr/share/doc/static-libraries"
+    folder.mkdir()
+    (folder / licences.FILE).write_text(licences.notice(found))
+    return found
+
+
 def require_no_private_mirror(root: Path) -> None:
     """Exit if the system's settings, lists or logs name a mirror of the build machine."""
     mirrors = set(map(roots.mirror, roots.PUBLIC_MIRRORS)) - set(roots.PUBLIC_MIRRORS.values())

@@ -76,3 +76,20 @@ def test_a_product_without_a_security_update_is_deleted(product: Path, monkeypat
     with pytest.raises(SystemExit, match=r"zlib1g 1:1.2\+u9 < 1:1.2\+u10"):
         security.require_current(product, ARCHITECTURES["amd64"])
     assert not product.exists()
+
+
+def test_a_static_library_gets_its_licence_from_its_smallest_package() -> None:
+    lego = {"Package": "lego", "Size": "1", "Static-Built-Using": "dns (= 2), go-1.21 (= 1.21.3)"}
+    packages = [
+        lego,
+        {"Package": "dns", "Size": "10"},
+        {"Package": "dns-doc", "Source": "dns (2)", "Size": "9"},
+        {"Package": "dns+tls", "Source": "dns", "Size": "1", "Depends": "dns (= 2)"},
+        {"Package": "go-1.24", "Size": "1", "Static-Built-Using": "unused (= 1)"},
+    ]
+    assert licences.static_sources(packages, {"lego"}) == [
+        ("dns", "2", "dns-doc"),
+        ("go-1.21", "1.21.3", "go-1.24"),
+    ]
+    with pytest.raises(SystemExit, match="licence of dns is missing"):
+        licences.static_sources([lego], {"lego"})
