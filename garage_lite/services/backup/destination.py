@@ -28,6 +28,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.health.backups import SECRETS_NAME
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
+from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.services.backup.cluster_keys import restored_key_file
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -86,6 +87,8 @@ class Plan:
     """The files to write, in order, by path. None removes a file."""
     notes: list[str] = field(default_factory=list)
     """What the user should know about the settings."""
+    key_ids: frozenset[str] = frozenset()
+    """The cluster keys that the backup holds."""
 
     @property
     def node(self) -> bytes:
@@ -164,6 +167,7 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
     own = _own_files(plan, saved)
     if CLUSTER_KEYS_NAME in saved:
         own[plan.key_file] = restored_key_file(host, plan.key_file, saved[CLUSTER_KEYS_NAME])
+        plan.key_ids = decode_key_file(saved[CLUSTER_KEYS_NAME], plan.key_file).keys.ids()
         plan.notes.append(f"The cluster key is in {plan.key_file}.")
     plan.files = own | plan.files
     if is_new:

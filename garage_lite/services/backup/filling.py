@@ -42,7 +42,9 @@ from garage_lite.core.model.rowkeys import (
     rest_of,
     table_of,
 )
+from garage_lite.core.model.settings import Setting
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.store.keyring.records import PREFIX as KEY_PREFIX
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.services.backup.contents import LOCAL_TABLES, TABLES
@@ -110,6 +112,7 @@ class Filling:
             state = NodeState(replica, host.clock)
             if generation.format1 is None:
                 await self._write_rows(store, replica)
+            await self._mark_keys_saved(store)
             if generation.members:
                 await self._start_cluster(replica, state)
             if self._repository.location.is_compromised:
@@ -235,6 +238,15 @@ class Filling:
         if record:
             await store.room()
             await store.commit(record)
+
+    async def _mark_keys_saved(self, store: MetadataStore) -> None:
+        """The first backup of a cluster key was read before the key was recorded as saved."""
+        for key_id in sorted(self._plan.key_ids):
+            row = catalog_row(Table.SETTING, f"{KEY_PREFIX}{key_id}".encode())
+            record = Setting.decode(stored).value if (stored := store.get(row)) else None
+            if record and record.value and not record.value["saved"]:
+                marked = record.set(record.value | {"saved": True}, record.timestamp_us)
+                await self._commit(store, {row: Setting(marked).encode()})
 
     async def _start_cluster(self, replica: Replica, state: NodeState) -> None:
         """Make the node the owner of the rows, and the only member of a first layout."""

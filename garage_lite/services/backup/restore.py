@@ -27,7 +27,7 @@ from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, examine
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
 from garage_lite.core.errors import DataDirError, GarageLiteError
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import SECRETS_NAME, Progress
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
@@ -56,6 +56,7 @@ from garage_lite.services.backup.opening import Repository, open_repository
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.secret_file import with_confirmed
 from garage_lite.services.backup.verify import Damage, check_generation
 from garage_lite.units import format_size
 
@@ -107,6 +108,9 @@ async def restore(
             if generation.members:
                 settings = for_new_cluster(host, settings)
             plan = await run(plan_restore, host, settings, destination)
+            secrets = f"{plan.metadata_dir}/{SECRETS_NAME}"
+            if location.passphrase and (content := plan.files.get(secrets)):
+                plan.files[secrets] = with_confirmed(content, location.passphrase)
             target = _Target(host, plan, destination, locks)
             await run(target.check, generation, location)
             await _check_backup(repository, generation, report, partial)

@@ -68,6 +68,26 @@ class Secrets:
         return replace(self, passphrase=passphrase, is_unconfirmed=True)
 
 
+def with_confirmed(content: bytes, typed: str) -> bytes:
+    """Return a secret file in which the passphrase that the owner has typed is confirmed."""
+    try:
+        by_address = _decode(content)
+    except (ValueError, TypeError, AttributeError):  # The node reports that when it starts.
+        return content
+    for address, each in by_address.items():
+        if each.passphrase == normal_passphrase(typed):
+            by_address[address] = replace(each, is_unconfirmed=False)
+    return _encode(by_address)
+
+
+def _decode(content: bytes) -> dict[str, Secrets]:
+    return {address: Secrets(**each) for address, each in json.loads(content).items()}
+
+
+def _encode(by_address: dict[str, Secrets]) -> bytes:
+    return json.dumps({key: each.pack() for key, each in by_address.items()}, indent=1).encode()
+
+
 class SecretFile:
     """Only one change may be in progress at a time. Changes raise StorageFailed."""
 
@@ -78,8 +98,7 @@ class SecretFile:
         self._by_address: dict[str, Secrets] = {}
         self._is_unread = False
         try:
-            stored = json.loads(read_whole(files, self._path, MIB) or b"{}")
-            self._by_address = {address: Secrets(**each) for address, each in stored.items()}
+            self._by_address = _decode(read_whole(files, self._path, MIB) or b"{}")
         except (OSError, ValueError, TypeError, AttributeError) as error:
             log.error("%s can't be read (%s)", self._path, type(error).__name__)
             self._is_unread = True
@@ -106,9 +125,8 @@ class SecretFile:
             await self._save(kept)
 
     async def _save(self, by_address: dict[str, Secrets]) -> None:
-        content = json.dumps({key: each.pack() for key, each in by_address.items()}, indent=1)
         try:
-            await asyncio.to_thread(self._write, content.encode())
+            await asyncio.to_thread(self._write, _encode(by_address))
         except OSError as error:
             raise StorageFailed(f"{self._path} can't be written: {error.strerror}.") from error
         self._by_address = by_address

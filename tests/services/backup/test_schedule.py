@@ -10,6 +10,7 @@ from garage_lite.core.health import backups
 from garage_lite.core.health.backups import SECRETS_NAME, PassphraseRequired, ScheduleOptions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
+from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository import keys
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import Retention
@@ -144,6 +145,24 @@ async def test_a_destination_that_was_rolled_back_or_emptied_fails_until_it_is_f
             await run_all(service)
             assert service.record.find(FRIEND).failure is None
         assert service.passphrase_of(FRIEND) == WORDS
+
+
+@simulated
+async def test_a_restore_of_the_first_backup_shows_that_its_passphrase_and_key_are_saved():
+    host, box, new = SimHost(), Box(), SimHost()
+    other = ScheduleOptions(add=True, encrypt=True, generated_passphrase=OTHER_WORDS)
+    async with serving(host, box) as (node, service):
+        await service.set_schedule(FOLDER, DAY, False, other)
+        await run_all(service)
+        await node.node.storage.keyring.wrap(bytes(32))
+        await service.set_schedule(FRIEND, DAY, False, GENERATED)
+        await run_all(service, FRIEND)
+    await new.restore(path=Location(FRIEND, passphrase=WORDS, connect=box.connect))
+    async with new.running() as node:
+        unconfirmed = {each.address: each.is_unconfirmed for each in node.service.observations()}
+        assert unconfirmed == {FOLDER: True, FRIEND: False}
+        (key,) = await node.node.storage.keyring.status()
+        assert key.record.used and key.record.saved
 
 
 @simulated
