@@ -143,7 +143,7 @@ def require_runnable(path: str, version: str) -> None:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise UpdateRefused(f"The new version does not start on this machine: {error}") from error
     if done.stdout.split()[:2] != ["garage-lite", version]:
-        output = (done.stderr or done.stdout).strip()[-300:]
+        output = (done.stderr or done.stdout).strip()[-300:] or f"exit status {done.returncode}"
         raise UpdateRefused(f"The new version does not start on this machine: {output}")
 
 

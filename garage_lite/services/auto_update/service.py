@@ -83,7 +83,8 @@ class AutoUpdate:
 
     def available(self) -> str | None:
         """Return the version to announce."""
-        return self._release.version if self._release and self._settings.mode != "off" else None
+        is_wanted = self._settings.mode != "off" and not self._failure()
+        return self._release.version if self._release and is_wanted else None
 
     def problem(self) -> str | None:
         if self._settings.mode == "off":

@@ -120,6 +120,7 @@ async def test_a_failed_version_is_reported_and_repeated_only_on_request(box, re
     await box.restart()
     await box.after(24)
     assert box.installed == ["99.0"] and "99.0 is not tried again" in box.service.problem()
+    assert box.service.available() is None
     box.service.install("99.0", no_way_back=False)
     await box.after(12)
     box.publish("99.1")
