@@ -169,6 +169,8 @@ def check_installed(box: Box) -> None:
     print(f"  serves; exposure {exposure}", flush=True)
     limits = box.run("systemctl", "show", "--property=MemoryHigh,MemoryMax", "garage-lite.service")
     _require("infinity" not in limits, f"its memory has no limit: {limits}")
+    wait = box.run("systemctl", "show", "--property=TimeoutStartUSec", "garage-lite.service")
+    _require("=5min" in wait, f"it has less time to start than an update's trial: {wait}")
     control = box.run("dpkg-query", "--control-list", "garage-lite").split()
     asks = {"config", "templates"} & set(control)
     _require(not asks, f"it brings questions of debconf: {asks}")
