@@ -75,7 +75,7 @@ def pc(directory: Path) -> dict[str, list[str]]:
     shutil.copy(UEFI / "OVMF_VARS_4M.ms.fd", variables)
     flash = "if=pflash,format=raw"
     return {
-        "BIOS": [command, "-M", "pc", "-cpu", "max", *SIZE],
+        "BIOS": [command, "-M", "pc", "-cpu", "qemu64", *SIZE],  # an old PC, without SSE4 or AVX
         "UEFI with Secure Boot": [
             *(command, "-M", "q35,smm=on", "-cpu", "max", *SIZE),
             *("-global", "driver=cfi.pflash01,property=secure,value=on"),
