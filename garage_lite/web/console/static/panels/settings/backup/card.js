@@ -47,6 +47,7 @@ function Destination({ entry, place, open, reload }) {
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
   const isIdle = entry.state === "idle";
   const hasBackup = Boolean(lastGood) || entry.generations > 0;
+  const needsForce = lastError?.message.includes("--force");  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
   return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
     <div><div class="spread"><h3>${titleOf(entry, place)}</h3>
@@ -59,8 +60,8 @@ function Destination({ entry, place, open, reload }) {
     ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
     <${Job} progress=${progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
       error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
-    ${lastError?.message.includes("--force") && html`<p class="hint">${t("destination.force_how")}</p>`}
-    ${lastVerification && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
+    ${needsForce && html`<p class="hint">${t("destination.force_how")}</p>`}
+    ${lastVerification && (lastVerification.error || !needsForce) && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
       ${t(verdict, { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
     <${History} entry=${entry} />
     <div class="row">
