@@ -17,7 +17,7 @@ program.
         BadRequest          InvalidArgument InvalidName InvalidPart InvalidPartOrder
                             EntityTooSmall EntityTooLarge InvalidRange KeyTooLong InvalidToken
                             InvalidTag NotAllowedHere NotImplementedHere HeadersTooLarge
-                            UpdateRefused InvalidRetentionPeriod
+                            UpdateRefused (UpdateLacksSpace) InvalidRetentionPeriod
                             MalformedPolicy AclConflict
         BadContent          BadDigest IncompleteBody BodyTooLarge
       NodeError
@@ -258,6 +258,10 @@ class InvalidSetting(BadRequest):
 
 class UpdateRefused(BadRequest):
     """This update can't be installed."""
+
+
+class UpdateLacksSpace(UpdateRefused):
+    """The new program has no room to unpack itself, which says nothing about its version."""
 
 
 class BadContent(CallerError):

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.errors import UpdateRefused
+from garage_lite.core.errors import UpdateLacksSpace, UpdateRefused
 from garage_lite.updates.install import Installation
 
 START_AGAIN: Final = 86
@@ -28,6 +28,8 @@ processes."""
 CONTAINER_DIRECTORY: Final = "/opt/garage-lite-container"
 """Where the container image has the program. packaging/builders/container.py has the same value."""
 HEALTHY: Final = b"well\n"
+NOT_UNPACKED: Final = "unpacks itself when it starts, and found no folder"
+"""Part of the bootloader's error in packaging/unpacking.patch."""
 START_SECONDS: Final = 120
 """Allows time to unpack a program on a slow memory card."""
 
@@ -142,6 +144,12 @@ def require_runnable(path: str, version: str) -> None:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise UpdateRefused(f"The new version does not start on this machine: {error}") from error
+    if NOT_UNPACKED in done.stderr:
+        os.unlink(path)
+        raise UpdateLacksSpace(
+            f"The new version needs another 48 MiB in /var/tmp or {os.path.dirname(path)} to"
+            " unpack itself; nothing was changed"
+        )
     if done.stdout.split()[:2] != ["garage-lite", version]:
         output = (done.stderr or done.stdout).strip()[-300:] or f"exit status {done.returncode}"
         raise UpdateRefused(f"The new version does not start on this machine: {output}")

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite import __version__
-from garage_lite.core.errors import StorageFailed, UpdateRefused
+from garage_lite.core.errors import StorageFailed, UpdateLacksSpace, UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -18,7 +18,7 @@ from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.auto_update import client
 from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
 from garage_lite.system import offset_ms
-from garage_lite.updates import key
+from garage_lite.updates import key, package
 from garage_lite.updates.manifest import InstalledVersion, read_header
 from garage_lite.updates.program import own_architecture
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
@@ -37,7 +37,7 @@ RETRY_SECONDS: Final = 3600
 TURN_SECONDS: Final = 60
 """The shortest pause before a node asks for its turn again. The longest is three times as long."""
 FAILED_CHECKS_MAX: Final = 72
-FAILED_DOWNLOADS_MAX: Final = 3
+FAILED_ATTEMPTS_MAX: Final = 3
 """So many failures in a row raise an alert."""
 DAMAGED: Final = "The saved update settings are damaged. Choose them again."
 INTERRUPTED: Final = "its installation did not finish"
@@ -64,7 +64,7 @@ class AutoUpdate:
         self._wait: Wait | None = None
         self._failed: tuple[str, str] | None = None
         self._error: str | None = None
-        self._failed_checks = self._failed_downloads = 0
+        self._failed_checks = self._failed_attempts = 0
 
     async def start(self) -> AutoUpdate:
         files, directory = self._console.files, self._console.account.directory
@@ -92,7 +92,7 @@ class AutoUpdate:
         if failed := self._failure():
             return f"Version {failed[0]} is not tried again automatically: {failed[1]}"
         has_lasted = self._failed_checks >= FAILED_CHECKS_MAX
-        return self._error if has_lasted or self._failed_downloads >= FAILED_DOWNLOADS_MAX else None
+        return self._error if has_lasted or self._failed_attempts >= FAILED_ATTEMPTS_MAX else None
 
     def _failure(self) -> tuple[str, str] | None:
         """Return the version that failed here and the reason, unless a release has replaced it."""
@@ -212,12 +212,12 @@ class AutoUpdate:
         found = newer_release(head, InstalledVersion(__version__, FORMAT, own_architecture(), form))
         if found != self._release:
             self._requested, self._wait = "", None
-            self._failed_downloads = self._install_at_s = 0
+            self._failed_attempts = self._install_at_s = 0
         self._release, self._header = found, beginning[: head.length]
         self._checked_ms = self._console.clock.now_ms()
 
     async def _end_check(self, state: JobState, error: str | None) -> None:
-        if error or not self._failed_downloads:
+        if error or not self._failed_attempts:
             self._set_error(error)
         self._is_checking = False
         self._failed_checks = self._failed_checks + 1 if error else 0
@@ -236,20 +236,32 @@ class AutoUpdate:
             console.verified_version = ""
             download = await asyncio.to_thread(method.start_receiving, product, version)
             path = await client.fetch_product(key.RELEASE_URL, product.name, download)
-            self._failed_downloads, self._error = 0, None
             try:
                 await asyncio.to_thread(method.finish_receiving, path, version, self._header)
+            except UpdateLacksSpace:
+                raise
             except UpdateRefused as refused:
+                self._failed_attempts, self._error = 0, None
                 console.failed_version, self._requested = (version, refused.message), ""
                 await self._save(tried=version)
                 return
             if not await self._has_turn(release):
                 return
-            self._is_installing = True
-            await self._save(tried=version)
-            log.info("Installing version %s", version)
-            await install_received(console, version)
-            self._requested = ""
+            await self._start_trial(version)
+
+    async def _start_trial(self, version: str) -> None:
+        """This normally ends with the node's restart. Raises UpdateRefused or StorageFailed."""
+        console, before = self._console, self._settings.tried
+        self._is_installing = True
+        await self._save(tried=version)
+        log.info("Installing version %s", version)
+        await install_received(console, version)
+        if (failed := console.failed_version) and not await asyncio.to_thread(package.is_on_trial):
+            # The version has not run, as on a full disk, so it is tried again like a download.
+            console.failed_version = None
+            await self._save(tried=before)
+            raise UpdateRefused(failed[1])
+        self._requested, self._failed_attempts, self._error = "", 0, None
 
     async def _has_turn(self, release: Release) -> bool:
         # The owner may repeat a version that has failed here, whatever it did on other nodes.
@@ -262,7 +274,7 @@ class AutoUpdate:
         self._install_at_s = self._after(RETRY_SECONDS if error else pause)
         if error:
             self._requested = ""
-            self._failed_downloads += 1
+            self._failed_attempts += 1
             self._set_error(error)
 
     def _set_error(self, error: str | None) -> None:

@@ -2,7 +2,11 @@
 
 import errno
 import json
+import re
+import subprocess
+from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from nacl.signing import SigningKey
@@ -12,11 +16,12 @@ from garage_lite.core.errors import StorageFailed, UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.privileged.protocol import Refused
 from garage_lite.services.auto_update import service
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
 from garage_lite.system import SystemEntropy
 from garage_lite.updates import key, package, trial
-from garage_lite.updates.program import InstallKind
+from garage_lite.updates.program import InstallKind, require_runnable
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.handlers import update
 from garage_lite.web.console.state import update_methods
@@ -148,7 +153,7 @@ async def test_a_withdrawn_or_foreign_release_is_not_installed(box):
 
 async def test_a_damaged_download_is_repeated_and_reported_if_it_lasts(box):
     box.releases.files["new.deb"] = b"99.x"
-    for _ in range(service.FAILED_DOWNLOADS_MAX):
+    for _ in range(service.FAILED_ATTEMPTS_MAX):
         assert box.service.problem() is None
         await box.after(24)
     assert "does not match" in box.service.problem()
@@ -166,6 +171,32 @@ async def test_a_full_disk_changes_nothing(box, monkeypatch):
         await box.service.change("off", None)
     status = await box.after()
     assert status["mode"] == "install" and "No space" in status["error"] and not box.installed
+
+
+@pytest.mark.parametrize("step", ["unpack", "install"])
+async def test_a_lack_of_space_is_not_a_failure_of_the_version(box, monkeypatch, step):
+    def unpack(_, path, version, head):
+        patch = (Path(__file__).parents[3] / "packaging/unpacking.patch").read_text()
+        said = re.search(r'PYI_ERROR\(("garage-lite unpacks.*")', patch)[1]
+        done = subprocess.CompletedProcess([], 255, "", said)
+        with mock.patch.object(subprocess, "run", return_value=done):
+            require_runnable(path, version)
+
+    async def install(_):
+        raise Refused("failed", "The update needs 200 MiB free in /var/lib. Nothing was changed.")
+
+    with monkeypatch.context() as full:
+        if step == "unpack":
+            full.setattr(update_methods.PackageUpdate, "finish_receiving", unpack)
+        else:
+            full.setattr(box.console.privileged, "call", install)
+        for _ in range(service.FAILED_ATTEMPTS_MAX):
+            assert "failed" not in await box.after(24)
+    assert "MiB" in box.service.problem() and not update_methods.last_failure(box.console)
+    assert not (box.directory / package.PACKAGE_FILE).exists()
+    await box.restart()
+    await box.after(24)
+    assert box.installed == ["99.0"]
 
 
 async def test_damaged_settings_mean_off(box):
