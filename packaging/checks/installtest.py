@@ -207,6 +207,7 @@ def set_up(box: Box) -> str:
     code = re.search(r"Setup code: (\S+)", issue)
     _require(code is not None, f"no setup code above the login prompt: {issue}")
     assert code is not None
+    _require(box.run("garage-lite", "setup-code").strip() == code[1], "the command's code differs")
     steps: tuple[tuple[str, dict[str, str]], ...] = (
         ("claim", {"code": code[1], "password": password}),
         ("storage", {"place": "/var/lib/garage-lite/storage"}),

@@ -48,3 +48,18 @@ async def test_a_reset_gives_a_code_that_opens(
     assert running.is_claimed, "until somebody looks at the login page"
     await running.apply_reset()
     assert running.is_setup_code(code) and not running.is_claimed
+
+
+def test_the_code_is_that_of_a_new_package_unless_another_node_is_named(
+    tmp_path, monkeypatch, capsys
+) -> None:
+    monkeypatch.setattr("garage_lite.cli.local.appliance.DIRECTORY", str(tmp_path))
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    (tmp_path / "setup-code").write_text("1111-1111\n")
+    assert main(["setup-code"]) == 0
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other/setup-code").write_text("2222-2222\n")
+    for directory in (tmp_path, tmp_path / "other"):
+        (directory / "setup.json").touch()
+    assert main(["-c", f"{tmp_path}/other/garage.toml", "setup-code"]) == 0
+    assert capsys.readouterr().out.split() == ["1111-1111", "2222-2222"]

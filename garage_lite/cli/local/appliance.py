@@ -8,6 +8,7 @@ from typing import Final
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.errors import ConfigError
 from garage_lite.system import SystemEntropy
 
 DIRECTORY: Final = "/var/lib/garage-lite"
@@ -77,8 +78,18 @@ def reset_admin(context: Context) -> None:
 def _directory(context: Context) -> str:
     """Return the directory of the console's files: the appliance's directory or the node's metadata
     directory."""
+    from garage_lite.web.console.auth.account import CODE_NAME
+
     if context.values["directory"]:
         return os.path.abspath(str(context.values["directory"]))
-    if os.path.isdir(DIRECTORY) and os.path.exists(f"{DIRECTORY}/setup.json"):
-        return DIRECTORY
-    return str(context.config.metadata_dir)
+    file = context.flags.config_file
+    directory = os.path.dirname(os.path.realpath(file)) if file else DIRECTORY
+    if os.path.exists(f"{directory}/setup.json"):
+        return directory
+    try:
+        return str(context.config.metadata_dir)
+    except ConfigError:
+        # Until its wizard has begun, an appliance has only the code.
+        if not file and os.path.exists(f"{DIRECTORY}/{CODE_NAME}"):
+            return DIRECTORY
+        raise
