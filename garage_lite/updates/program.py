@@ -75,8 +75,9 @@ def require_one_file() -> None:
             )
         case InstallKind.FOLDER:
             raise UpdateRefused(
-                "Garage Lite is installed here as a package, which the system updates: run"
-                " apt install ./garage-lite_<version>_<architecture>.deb with the new package"
+                "Garage Lite is installed here as a package: update it in the console, or with"
+                " garage-lite auto-update install. Without a rollback, you can also run"
+                " apt install ./garage-lite_<version>_<architecture>.deb"
             )
         case InstallKind.PYTHON:
             raise UpdateRefused(

@@ -21,6 +21,8 @@ class UpdateSettings(NamedTuple):
     """Says when it is night for the owner. None stands for the machine's time zone."""
     tried: str = ""
     """The last version whose installation was begun. It is not begun again unless asked for."""
+    newest: str = ""
+    """The newest version that has run here. A downgrade from it is not undone automatically."""
 
 
 def load_settings(files: Files, directory: str) -> UpdateSettings:
@@ -28,11 +30,11 @@ def load_settings(files: Files, directory: str) -> UpdateSettings:
     content = read_whole(files, f"{directory}/{FILE}", 4 * KIB)
     if content is None:
         return UpdateSettings()
-    match json.loads(content):
+    match stored := json.loads(content):
         case {"mode": mode, "utc_offset_minutes": int() | None as offset, "tried": str(tried)} if (
             mode in MODES
         ):
-            return UpdateSettings(mode, offset, tried)
+            return UpdateSettings(mode, offset, tried, str(stored.get("newest", "")))
     raise ValueError(f"{FILE} is damaged")
 
 

@@ -70,7 +70,9 @@ def _print_status(found: dict[str, Any]) -> int:
         print(translate("en", f"update.wait_{found['waitingFor']}"))
     elif found["updating"]:
         print(translate("en", "update.running"))
-    failed = found["failed"] and translate("en", "update.failed", **found["failed"])
+    failed = found["failed"]
+    is_replaced = failed and release and failed["version"] != release["version"]
+    failed = failed and not is_replaced and translate("en", "update.not_again", **failed)
     errors = list(filter(None, (failed, release.get("refusal"), found["error"])))
     for error in errors:
         print_error(printable(error))

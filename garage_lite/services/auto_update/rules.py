@@ -36,6 +36,7 @@ class Wait(StrEnum):
     UNHEALTHY = "unhealthy"
     OTHER_UPDATE = "other_update"
     FAILED_ELSEWHERE = "failed_elsewhere"
+    DOWNGRADED = "downgraded"
 
 
 class Release(NamedTuple):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -19,7 +20,7 @@ from garage_lite.services.auto_update import client
 from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
 from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
-from garage_lite.updates.manifest import InstalledVersion, read_header
+from garage_lite.updates.manifest import InstalledVersion, read_header, version_key
 from garage_lite.updates.program import own_architecture
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
@@ -100,8 +101,8 @@ class AutoUpdate:
             return None
         if self._release is None or (self._failed and self._failed[0] == self._release.version):
             return self._failed
-        tried = self._settings.tried
-        return (tried, INTERRUPTED) if tried == self._release.version else None
+        version, settings = self._release.version, self._settings
+        return (version, INTERRUPTED) if settings.tried == version != settings.newest else None
 
     def status(self) -> dict[str, Any]:
         """Return the service's members of GetUpdateStatus."""
@@ -116,7 +117,7 @@ class AutoUpdate:
         if failed := self._failure():
             found["failed"] = {"version": failed[0], "why": failed[1]}
         if release := self._release:
-            wait = (self._wait_for_night() or self._wait) if self._wants(release) else None
+            wait = (self._wait_unless_requested() or self._wait) if self._wants(release) else None
             found["waitingFor"] = wait and wait.value
             found["available"] = {
                 "version": release.version,
@@ -184,9 +185,11 @@ class AutoUpdate:
             and not (release.refusal or release.needs_confirmation or self._failure())
         )
 
-    def _wait_for_night(self) -> Wait | None:
+    def _wait_unless_requested(self) -> Wait | None:
         if self._requested:
             return None
+        if self._release and self._release.version == self._settings.newest:
+            return Wait.DOWNGRADED
         if (now_ms := self._runner.trusted_now_ms()) is None:
             return Wait.CLOCK
         minutes = self._settings.utc_offset_minutes
@@ -199,13 +202,24 @@ class AutoUpdate:
         if self._is_checking or (self._settings.mode != "off" and now_s >= self._check_at_s):
             self._is_checking = True
             return Job("Update check", self._check, self._end_check)
-        is_due = now_s >= self._install_at_s and not self._wait_for_night()
+        is_due = now_s >= self._install_at_s and not self._wait_unless_requested()
         if release and is_due and self._wants(release):
             work = partial(self._install, release)
             return Job("Update", work, self._end_install, expected=(OSError,))
         return POLL_SECONDS
 
+    async def _note_own_version(self) -> None:
+        with contextlib.suppress(UpdateRefused):  # No version is noted yet.
+            if version_key(self._settings.newest) >= version_key(__version__):
+                return
+        try:
+            await self._save(newest=__version__)
+        except StorageFailed as error:
+            log.warning("Automatic updates: %s", error.message)
+
     async def _check(self) -> None:
+        if self._settings.mode != "off":
+            await self._note_own_version()
         form = update_method(self._console).form
         beginning = await client.fetch_header(key.RELEASE_URL)
         head = read_header(beginning, key.PUBLIC_KEY, key.SECOND_KEY)

@@ -133,6 +133,23 @@ async def test_a_failed_version_is_reported_and_repeated_only_on_request(box, re
     assert box.installed == ["99.0", "99.0", "99.1"]
 
 
+@pytest.mark.parametrize("was_automatic", [True, False])
+async def test_a_downgrade_is_no_failure_and_is_not_undone(box, monkeypatch, was_automatic):
+    if was_automatic:
+        await box.after()
+        assert box.installed.pop() == "99.0"
+    for version in ("99.0", "98.0"):
+        monkeypatch.setattr(service, "__version__", version)
+        await box.restart()
+        status = await box.after(24)
+    assert status["waitingFor"] == "downgraded" and not (box.installed or box.service.problem())
+    box.service.install("99.0", no_way_back=False)
+    await box.after()
+    box.publish("99.1")
+    await box.after(24)
+    assert box.installed == ["99.0", "99.1"]
+
+
 async def test_a_new_data_format_needs_a_confirmation(box):
     box.publish("99.0", format=FORMAT + 1)
     assert (await box.after())["available"]["needsConfirmation"] and not box.installed
