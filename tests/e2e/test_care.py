@@ -78,6 +78,21 @@ def test_alerts_arrive(page: Page, node: ConsoleNode, receiver: tuple[str, list[
     assert b"This is a test alert" in got[0]
 
 
+def test_a_mail_server_keeps_its_port(page: Page, node: ConsoleNode, client: Client) -> None:
+    page.goto(f"{node.url}/#/settings/alerts")
+    first = {"to": "a@box.test", "sender": "b@box.test", "host": "127.0.0.1", "port": "9"}
+    for fields in (first, {"to": "c@box.test"}):
+        page.get_by_role("button", name="Set up email").click()
+        for name, value in fields.items():
+            page.locator(f"[name={name}]").fill(value)
+        page.get_by_role("button", name="Save").click()
+        expect(page.get_by_text(fields["to"])).to_be_visible()
+        expect(page.get_by_role("dialog")).to_have_count(0)
+        assert client.ask("GET", "/v2/GetAlertSettings")["mail"]["port"] == 9
+    page.get_by_role("listitem").filter(has_text="c@box.test").get_by_role("button").click()
+    expect(page.get_by_text("c@box.test")).to_have_count(0)
+
+
 def test_an_invitation_is_made_and_taken_back(
     page: Page, node: ConsoleNode, client: Client
 ) -> None:

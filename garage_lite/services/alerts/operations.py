@@ -126,10 +126,13 @@ def _mail(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
     security = fields.optional_text("security") or "starttls"
     if security not in _SECURITY:
         raise bad_request(f"mail.security must be one of {', '.join(_SECURITY)}")
-    host, port = fields.text("host"), fields.optional_number("port") or _SECURITY[security]
+    host, port = fields.text("host").strip(), fields.optional_number("port")
+    if written := re.fullmatch(r"([^:]+|\[.+\]):([0-9]{1,5})", host):
+        host, port = written[1].strip("[]"), int(written[2])
+    port = port or _SECURITY[security]
     user, password = fields.optional_text("user") or "", fields.optional_text("password")
     sender, to = fields.text("sender"), fields.texts("to")
-    if not _HOST.fullmatch(host) or port > 65_535:
+    if not _HOST.fullmatch(host) or host.count(":") == 1 or port > 65_535:
         raise bad_request("mail.host and mail.port must be a valid host name and port")
     if not 0 < len(to) <= RECEIVERS_MAX:
         raise bad_request(f"mail.to must have 1 to {RECEIVERS_MAX} recipients")

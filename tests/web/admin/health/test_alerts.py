@@ -117,6 +117,8 @@ async def test_secrets_are_kept_and_never_shown(lone: Lone) -> None:
         {"mail": {**LETTER, "to": []}},
         {"mail": {**LETTER, "to": ["a@b\nBcc: c@d"]}},
         {"mail": {**LETTER, "to": ["a@b"], "host": "a b"}},
+        {"mail": {**LETTER, "to": ["a@b"], "host": "a:smtp"}},
+        {"mail": {**LETTER, "to": ["a@b"], "host": "a:70000"}},
         {"mail": {**LETTER, "to": ["a@b"], "port": 70_000}},
         {"mail": {**LETTER, "to": ["a@b"], "password": "x"}},
         {"mail": {**LETTER, "to": ["a@b"], "security": "maybe"}},
@@ -139,3 +141,14 @@ async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> Non
     with pytest.raises(NotSent) as failure:
         await post(Webhook(url), AlertMessage("", "text", {}, "text"))
     assert failure.value.message == told
+
+
+async def test_a_mail_server_may_be_written_with_its_port(lone) -> None:
+    for typed, expected in {
+        " smtp.example.org:2525 ": ("smtp.example.org", 2525),
+        "[::1]:2525": ("::1", 2525),
+        "::1": ("::1", 465),
+    }.items():
+        mail = {"host": typed, "security": "tls", "sender": "a@b", "to": ["a@b"]}
+        shown = (await lone.do("UpdateAlertSettings", {"mail": mail}))["mail"]
+        assert (shown["host"], shown["port"]) == expected

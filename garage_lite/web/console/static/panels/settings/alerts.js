@@ -7,6 +7,7 @@ import { toast, withToast } from "../../parts/toasts.js";
 import { currentLanguage, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
+const MAIL_PORTS = { tls: 465, starttls: 587, none: 25 };
 const MINUTES = [5, 15, 60, 240];
 
 export function Alerts() {
@@ -47,14 +48,16 @@ function Webhook({ close, set }) {
 }
 
 function Mail({ mail, close, set }) {
-  const submit = ({ host, security, user, password, sender, to }) =>
-    set({ mail: { host, security, user, sender, to: to.split(/[\s,]+/).filter(Boolean), ...(password && { password }) } });
+  const submit = ({ host, port, security, user, password, sender, to }) =>
+    set({ mail: { host, security, user, sender, to: to.split(/[\s,]+/).filter(Boolean), ...(port && { port: Number(port) }), ...(password && { password }) } });
   return html`<${FormDialog} title=${t("alerts.mail")} action=${t("save")} close=${close} submit=${submit} wide>
     <div class="grid">
       <${Field} label=${t("alerts.mail_to")} hint=${t("alerts.mail_to_hint")} name="to" required autofocus defaultValue=${mail?.to.join(" ") ?? ""} />
       <${Field} label=${t("alerts.mail_from")} name="sender" type="email" required defaultValue=${mail?.sender ?? ""} />
       <${Field} label=${t("alerts.mail_host")} name="host" required placeholder="smtp.example.org" defaultValue=${mail?.host ?? ""} />
-      <${Field} label=${t("alerts.mail_security")} name="security">${(attributes) => html`<select ...${attributes}>${["tls", "starttls", "none"].map((each) => html`
+      <${Field} label=${t("alerts.mail_port")} hint=${t("alerts.mail_port_hint")} name="port" type="number" min="1" max="65535"
+        defaultValue=${mail && mail.port !== MAIL_PORTS[mail.security] ? mail.port : ""} />
+      <${Field} label=${t("alerts.mail_security")} name="security">${(attributes) => html`<select ...${attributes}>${Object.keys(MAIL_PORTS).map((each) => html`
         <option key=${each} value=${each} selected=${each === mail?.security}>${t(`alerts.security_${each}`)}</option>`)}</select>`}<//>
       <${Field} label=${t("alerts.mail_user")} name="user" autocomplete="off" defaultValue=${mail?.user ?? ""} />
       <${Field} label=${t("alerts.mail_password")} hint=${mail?.hasPassword ? t("alerts.mail_password_kept") : null} name="password" type="password" autocomplete="new-password" />

@@ -34,7 +34,7 @@ export function Update() {
       result.reload();
     });
   };
-  return html`<section class="card stack"><div><h2>${t("update.title")}</h2>${result.data?.takesUpdates && html`<p class="hint">${t("update.hint")}</p>`}</div>
+  return html`<section class="card stack"><div><h2>${t("update.title")}</h2>${result.data?.takesUpdates && html`<p class="hint">${t("update.hint", { end: result.data.form === "folder" ? ".deb.update" : ".update" })}</p>`}</div>
     <${QueryResult} result=${result}>${({ form, version, takesUpdates, advice, ready, failed }) => html`
       <p>${t("update.version", { version })}</p>
       ${failed && html`<${Notice} kind="warn">${t("update.failed", failed)}<//>`}

@@ -28,7 +28,7 @@ export function titleOf({ destination, kind }, place) {
   if (kind === "friend") return t("backup.at_friend", { name: sanitizeName(destination.replace("friend:", "")) });
   if (kind === "s3") return t("backup.at_server", { name: sanitizeName(destination.split("/")[2]) });
   if (place?.isDisk) return place.diskName ? t("backup.on_disk", { name: sanitizeName(place.diskName) }) : t("backup.on_a_disk");
-  return t("backup.in_folder", { name: sanitizeName(destination.split("/").at(-1)) });
+  return t(place ? "backup.in_folder" : "backup.in_disk_or_folder", { name: sanitizeName(destination.split("/").at(-1)) });
 }
 
 export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
