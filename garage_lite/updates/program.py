@@ -161,6 +161,16 @@ def own_installation() -> Installation:
     return installation_of(program_path(os.environ))
 
 
+def require_replaceable() -> None:
+    """Raise UpdateRefused unless this process may write beside its single file."""
+    directory = own_installation().directory
+    if not os.access(directory or "/", os.W_OK):
+        raise UpdateRefused(
+            f"The node can't write to {directory}, where it is installed. Run this as "
+            "root on its machine: garage-lite update FILE"
+        )
+
+
 def request_restart() -> None:
     """Shut this node down cleanly, so that a new version of the program starts."""
     os.kill(os.getpid(), RESTART_SIGNAL)

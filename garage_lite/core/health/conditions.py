@@ -283,6 +283,7 @@ class Observations:
     dynamic_dns_error: str | None = None
     new_version: str | None = None
     update_error: str | None = None
+    failed_version: str | None = None
     notification_lags: tuple[tuple[str, int], ...] = ()
     """Each target that has queued events, and the age of its oldest one in seconds."""
     dropped_notifications: int = 0
@@ -476,6 +477,7 @@ def _update_conditions(observed: Observations, name: dict[str, str]) -> Iterator
         yield HealthCondition(ConditionKind.UPDATE_AVAILABLE, observed.me, detail)
     if observed.update_error is not None:
         detail = {**name, "reason": observed.update_error[:400]}
+        detail |= {"version": observed.failed_version} if observed.failed_version else {}
         yield HealthCondition(ConditionKind.UPDATE_FAILED, observed.me, detail)
 
 

@@ -117,9 +117,8 @@ def new_events(
             if _should_report(condition, events, now_ms):
                 found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
         elif condition.key in opened:
-            # The names of lost objects may be found after the loss has been reported.
             begun = opened[condition.key]
-            if condition.detail.get("objects") and not begun.about.detail.get("objects"):
+            if _adds_news(condition, begun.about):
                 at_ms = max(now_ms, begun.at_ms + 1)
                 found.append(HealthEvent(at_ms, Transition.BEGUN, _for_log(condition)))
         elif condition.kind not in seen.reported_by_peers:
@@ -132,6 +131,14 @@ def new_events(
             about = _as_ended(event.about, seen)
             found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, about))
     return found
+
+
+def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:
+    """Return whether an active condition must be reported again."""
+    if condition.kind is ConditionKind.UPDATE_FAILED:
+        return condition.detail.get("version") not in (None, reported.detail.get("version"))
+    # The names of lost objects may be found after the loss has been reported.
+    return bool(condition.detail.get("objects") and not reported.detail.get("objects"))
 
 
 def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition:

@@ -20,8 +20,8 @@ from garage_lite.services.auto_update import client
 from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
 from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
-from garage_lite.updates.manifest import InstalledVersion, read_header, version_key
-from garage_lite.updates.program import own_architecture
+from garage_lite.updates.manifest import PROGRAM, InstalledVersion, read_header, version_key
+from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
 from garage_lite.web.console.state.context import Console
@@ -94,6 +94,9 @@ class AutoUpdate:
             return f"Version {failed[0]} is not tried again automatically: {failed[1]}"
         has_lasted = self._failed_checks >= FAILED_CHECKS_MAX
         return self._error if has_lasted or self._failed_attempts >= FAILED_ATTEMPTS_MAX else None
+
+    def failed_version(self) -> str | None:
+        return failed[0] if (failed := self._failure()) else None
 
     def _failure(self) -> tuple[str, str] | None:
         """Return the version that failed here and the reason, unless a release has replaced it."""
@@ -224,6 +227,11 @@ class AutoUpdate:
         beginning = await client.fetch_header(key.RELEASE_URL)
         head = read_header(beginning, key.PUBLIC_KEY, key.SECOND_KEY)
         found = newer_release(head, InstalledVersion(__version__, FORMAT, own_architecture(), form))
+        if found and form == PROGRAM:
+            try:
+                await asyncio.to_thread(require_replaceable)
+            except UpdateRefused as refused:
+                found = found._replace(product=None, refusal=found.refusal or refused.message)
         if found != self._release:
             self._requested, self._wait = "", None
             self._failed_attempts = self._install_at_s = 0

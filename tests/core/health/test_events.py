@@ -230,3 +230,11 @@ def test_a_release_is_announced_once_for_the_cluster() -> None:
         trio.more[node] = {"new_version": version}
         trio.pass_time(REPEAT_INTERVAL_MS // 1000)
     assert trio.told == ["a: update_available:a noticed", "c: update_available:c noticed"]
+
+
+def test_a_failed_version_is_reported_during_another_update_problem() -> None:
+    trio = ThreeNodes()
+    for error, version, told in (("404", None, 1), ("500", None, 1), ("x", "1", 2), ("x", "2", 3)):
+        trio.more["a"] = {"update_error": error, "failed_version": version}
+        trio.pass_time(600)
+        assert trio.told == ["a: update_failed:a begun"] * told

@@ -150,6 +150,20 @@ async def test_a_downgrade_is_no_failure_and_is_not_undone(box, monkeypatch, was
     assert box.installed == ["99.0", "99.1"]
 
 
+async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monkeypatch):
+    def refuse():
+        raise UpdateRefused("not writable")
+
+    (box.directory / "new").write_text("99.0")
+    box.releases.publish(box.directory / "new", "99.0")
+    monkeypatch.setattr(service, "update_method", lambda _: update_methods.SingleFileUpdate())
+    monkeypatch.setattr(service, "require_replaceable", refuse)
+    status = await box.after(12)
+    assert status["available"]["refusal"] == "not writable" and not status["waitingFor"]
+    with pytest.raises(UpdateRefused, match="not writable"):
+        box.service.install("99.0", no_way_back=False)
+
+
 async def test_a_new_data_format_needs_a_confirmation(box):
     box.publish("99.0", format=FORMAT + 1)
     assert (await box.after())["available"]["needsConfirmation"] and not box.installed

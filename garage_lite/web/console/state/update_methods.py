@@ -27,6 +27,7 @@ from garage_lite.updates.program import (
     own_installation,
     request_restart,
     require_one_file,
+    require_replaceable,
     require_runnable,
 )
 from garage_lite.web.console.state.context import Console
@@ -74,14 +75,8 @@ class SingleFileUpdate:
         return record.version, record.why
 
     def start_receiving(self, product: Artifact, version: str) -> UpdateDownload:
-        place = own_installation()
-        try:
-            return place.start_download(product, version, own_file())
-        except PermissionError as error:
-            raise UpdateRefused(
-                f"The node can't write to {place.directory}, where it is installed. Run this as "
-                "root on its machine: garage-lite update FILE"
-            ) from error
+        require_replaceable()
+        return own_installation().start_download(product, version, own_file())
 
     def finish_receiving(self, path: str, version: str, head: bytes) -> None:
         require_runnable(path, version)
