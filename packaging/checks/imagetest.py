@@ -50,6 +50,7 @@ DISK_GIB: Final = 8
 USB_GIB: Final = 4
 USB_DEVICE: Final = "usb-storage,id=usb-disk,drive=usb-image"
 INTERNAL_MIB: Final = 64
+SETUP_CODE: Final = "2718-2818"
 RESET_CODE: Final = "4815-1623"
 START_SECONDS_MAX: Final = 900
 """Everything is emulated, on a machine that may be busy."""
@@ -67,6 +68,7 @@ TOOLS: Final = {
 }
 SETTINGS: Final = """\
 hostname = "{name}"
+setup_code = "{code}"
 ssh_key = "{key}"
 [wifi]
 ssid = "Café"
@@ -122,7 +124,7 @@ class Box:
     def prepare(self) -> None:
         """Write a settings file onto the card, as a user would."""
         key = (self.directory / "key.pub").read_text().strip()
-        self.put_on_card(CARD_TEMPLATE.name, SETTINGS.format(name=NAME, key=key))
+        self.put_on_card(CARD_TEMPLATE.name, SETTINGS.format(name=NAME, code=SETUP_CODE, key=key))
 
     def put_on_card(self, name: str, text: str) -> None:
         written = self.directory / name
@@ -279,6 +281,7 @@ class Box:
 
 def check_first_start(box: Box) -> str:
     """The first boot applied the settings and made a new identity. Returns the setup code."""
+    box.until("the setup code", lambda: b"Setup code: " in box.console.read_bytes())
     require(box.run("cat /etc/hostname") == NAME, "the name on the card was not taken")
     require(re.fullmatch(r"[0-9a-f]{32}", box.run("cat /etc/machine-id")) is not None, "no id")
     require("correct horse" not in box.run("cat /boot/firmware/*.toml"), "a secret is on the card")
@@ -290,6 +293,7 @@ def check_first_start(box: Box) -> str:
     failed = box.run("systemctl list-units --failed --plain --no-legend")
     require(failed == "", f"failed: {failed}\n{box.run('journalctl -b -p warning --no-pager')}")
     code = found(rb"Setup code: (\S+)", box.console.read_bytes())
+    require(code == SETUP_CODE, "the setup code on the card was not taken")
     card = box.run("cat /boot/firmware/garage-lite-setup.txt")
     require(f"Setup code: {code}" in card, f"the card says something else: {card}")
     addresses = re.findall(r"http://(\S+)/", card)
@@ -306,6 +310,12 @@ def check_system(box: Box) -> None:
     """Check the settings for unattended use: few writes, updates, the clock and the disks."""
     options = box.run("findmnt --noheadings --output OPTIONS /")
     require("noatime" in options and "commit=60" in options, f"the root is mounted {options}")
+    times = (
+        "ActiveEnterTimestampMonotonic boot-firmware.mount",
+        "ExecMainStartTimestampMonotonic garage-lite-grow",
+    )
+    mounted_us, grown_us = (int(box.run(f"systemctl show -P {each}")) for each in times)
+    require(0 < mounted_us < grown_us, "the disk was grown before the card's partition was found")
     updates = box.run("apt-config dump APT::Periodic::Unattended-Upgrade")
     timer = box.run(
         "dpkg-query --show unattended-upgrades && systemctl is-enabled apt-daily-upgrade.timer"
