@@ -66,6 +66,8 @@ def make_root(
     directory.parent.mkdir(parents=True, exist_ok=True)
     environment.run(
         [
+            # If it is killed, it must not leave /dev/shm mounted where the next build deletes.
+            *("unshare", "--mount"),
             *("mmdebstrap", "--quiet", f"--architectures={arch.debian}", f"--variant={variant}"),
             *(f"--include={','.join(packages)}", *options),
             *((f"--extract-hook={_LIST_THEM}",) if variant == "extract" else ()),
