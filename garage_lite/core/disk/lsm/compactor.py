@@ -242,16 +242,16 @@ class Compactor:
         in_vain = self._waiting and (not due or _FLUSH in self._backoff)
         if self._stopping or (in_vain and not self.reclaimer.due):
             return False
-        few_spares = self.spare_owed or len(self._wal.spares) < SPARES_WANTED
+        few_spares = self._lacks_spares
         if due and self._may_attempt(_FLUSH):
             await self._attempt(_FLUSH, self._flush())
-        elif few_spares and (self.spare_owed or not self.disk_full) and self._may_attempt(_SPARE):
+        elif few_spares and (self.spare_owed or not self.disk_full) and self._may_add_spare():
             await self._attempt(_SPARE, self._prepare_spare())
         elif self.reclaimer.due and not self._is_late():
             await self.reclaimer.run()
         elif runs := self._mergeable():
             await self._attempt(_MERGE, self._merge_unless_damaged(runs))
-        elif few_spares and self._may_attempt(_SPARE):
+        elif few_spares and self._may_add_spare():
             await self._attempt(_SPARE, self._prepare_spare())
         else:
             self._set_disk_full(short=due or few_spares)
@@ -268,7 +268,9 @@ class Compactor:
             return []
         damaged = {n for n, sstable in self._live_files.opened.items() if sstable.damage}
         runs = choose(self._live_files.manifest.sstables, damaged, self._options.fan_in)
-        if self.is_full and sum([one.size for run in runs for one in run]) > self.free_bytes():
+        size = sum([one.size for run in runs for one in run])
+        # The margin is for parity files, and for the flushes that interrupt a merge.
+        if self.is_full and size + size // 4 + self._wal.file_bytes // 4 > self.free_bytes():
             return []  # Half a merge would keep its inputs, in the room that deletions need.
         return runs
 
@@ -285,6 +287,19 @@ class Compactor:
         short = self._backoff
         return job not in short or short.may_try(job, self.free_bytes(), self._loop.time())
 
+    @property
+    def _lacks_spares(self) -> bool:
+        return self.spare_owed or len(self._wal.spares) < SPARES_WANTED
+
+    def _may_add_spare(self) -> bool:
+        """An only spare is never released, so it must not take the room that rewrites need."""
+        if not self._wal.spares:
+            size = self._wal.file_bytes
+            stored = sum([entry.size for entry in self._live_files.manifest.sstables])
+            if 0 <= self.free_bytes() - size < min(stored, size):
+                return False
+        return self._may_attempt(_SPARE)
+
     async def _attempt(self, job: str, work: Coroutine[None, None, None]) -> None:
         """Run a job, and postpone it if the disk is full. All other errors propagate."""
         free = self.free_bytes()
@@ -300,7 +315,7 @@ class Compactor:
                 self._set_disk_full(short=True)
         else:
             self._backoff.succeeded(job)
-            self.disk_full = self.disk_full and (job == _MERGE or self.spare_owed)
+            self.disk_full = self.disk_full and (job == _MERGE or self._lacks_spares)
 
     async def _release_spare(self) -> bool:
         given = await self._loop.run_in_executor(self._pool, self._wal.release_spare)

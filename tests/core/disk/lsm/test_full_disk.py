@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from dataclasses import replace
 
 import pytest
 
 from garage_lite.core.disk.lsm.reserve import Reserve
+from garage_lite.core.disk.lsm.wal_writer import SPARE_PREFIX, numbered_path
 from garage_lite.core.errors import DiskFull
 from tests.core.disk.lsm.metadata_world import SMALL, Model, check_reads, everything, open_store
 from tests.sim.harness.files import SimFiles
@@ -127,6 +129,38 @@ def test_quick_restarts_leave_room_to_flush(kills, free_files) -> None:
             await store.commit([(b"\x21\x00%d" % start, b"1")], reserve=Reserve.CONTROL)
         await store.compact()
         assert store.status().memtable_bytes == 0 and len(everything(store)) == kills + 1
+        await store.close()
+
+    run(scenario())
+
+
+@pytest.mark.parametrize(("rows", "more_bytes"), [(400, 4096), (700, 64_000)])
+def test_space_freed_on_a_disk_without_a_reserve_is_left_for_rewrites(rows, more_bytes) -> None:
+    """Version 0.1.0 could use up both spare WAL files."""
+    options = replace(SMALL, log_file_bytes=128 * 1024, memtable_bytes=48 * 1024)
+    options = replace(options, sstable_rows_max=40)
+
+    async def scenario() -> None:
+        files = SimFiles()
+        store = await open_store(files, options)
+        chance = random.Random(1)
+        keys = [b"\x20\x00" + chance.randbytes(500) for _ in range(rows)]
+        for key in keys:
+            await store.room()
+            await store.commit([(key, b"v")])
+        await store.compact()
+        await asyncio.sleep(60)
+        while store._wal.spares:
+            files.remove(
+                numbered_path(store._wal._directory, SPARE_PREFIX, store._wal.spares.pop())
+            )
+        files.capacity = files.used_bytes() + options.log_file_bytes + more_bytes
+        for key in keys:
+            await asyncio.wait_for(store.room(), 60)
+            await store.commit([(key, None)], reserve=Reserve.DELETION)
+        await store.compact()
+        await asyncio.sleep(3)
+        assert not everything(store) and not store.status().disk_full
         await store.close()
 
     run(scenario())
