@@ -25,7 +25,8 @@ def add_auto_update(admin: AdminContext, console: Console) -> AbstractAsyncConte
         from garage_lite.services.auto_update.service import AutoUpdate
 
         runner = admin.workers.runner
-        return await AutoUpdate(console, runner, partial(reason_to_wait, admin)).start()
+        on_trial = partial(admin.features.is_on_trial, admin.facts.node)
+        return await AutoUpdate(console, runner, partial(reason_to_wait, admin), on_trial).start()
 
     def is_on() -> bool:
         try:

@@ -50,8 +50,10 @@ class AutoUpdate:
         console: Console,
         runner: WorkerRunner,
         reason_to_wait: Callable[[str | None], Awaitable[Wait | None]],
+        is_on_trial: Callable[[], bool],
     ) -> None:
         self._console, self._runner, self._reason_to_wait = console, runner, reason_to_wait
+        self._is_on_trial, self._was_on_trial = is_on_trial, False
         self._scheduler = Scheduler(runner, self._next_job)
         self._saving = asyncio.Lock()
         self._settings, self._is_damaged = UpdateSettings(), False
@@ -201,6 +203,8 @@ class AutoUpdate:
 
     async def _next_job(self, trusted_now_ms: int | None) -> Job | float:
         self._failed = await asyncio.to_thread(last_failure, self._console)
+        if self._was_on_trial:
+            await self._note_own_version()
         now_s, release = self._after(), self._release
         if self._is_checking or (self._settings.mode != "off" and now_s >= self._check_at_s):
             self._is_checking = True
@@ -212,6 +216,10 @@ class AutoUpdate:
         return POLL_SECONDS
 
     async def _note_own_version(self) -> None:
+        """A version on trial is noted later, so that its failure cannot pass for a downgrade."""
+        self._was_on_trial = self._is_on_trial()
+        if self._was_on_trial:
+            return
         with contextlib.suppress(UpdateRefused):  # No version is noted yet.
             if version_key(self._settings.newest) >= version_key(__version__):
                 return

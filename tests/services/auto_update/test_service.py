@@ -20,7 +20,7 @@ from garage_lite.privileged.protocol import Refused
 from garage_lite.services.auto_update import service
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
 from garage_lite.system import SystemEntropy
-from garage_lite.updates import key, package, trial
+from garage_lite.updates import key, package, program, trial
 from garage_lite.updates.program import InstallKind, require_runnable
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.handlers import update
@@ -55,7 +55,9 @@ class Box:
         console.privileged = SimpleNamespace(path=str(self.directory), call=call)
         self.console = console
         runner = WorkerRunner(self, lambda: self.is_sane)
-        self.service = await service.AutoUpdate(console, runner, reason_to_wait).start()
+        self.service = await service.AutoUpdate(
+            console, runner, reason_to_wait, package.is_on_trial
+        ).start()
         await self.service.stop()
 
     def publish(self, version, **changes):
@@ -150,17 +152,32 @@ async def test_a_downgrade_is_no_failure_and_is_not_undone(box, monkeypatch, was
     assert box.installed == ["99.0", "99.1"]
 
 
-async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monkeypatch):
-    def refuse():
-        raise UpdateRefused("not writable")
+@pytest.mark.parametrize("passes", [True, False])
+async def test_only_a_version_that_passed_its_trial_counts_as_downgraded(box, monkeypatch, passes):
+    await box.after()
+    (box.directory / "trial").touch()
+    monkeypatch.setattr(service, "__version__", "99.0")
+    await box.restart()
+    await box.after()
+    (box.directory / "trial").unlink()
+    if passes:
+        await box.after()
+    monkeypatch.setattr(service, "__version__", "98.0")
+    await box.restart()
+    assert (await box.after(24))["waitingFor"] == ("downgraded" if passes else None)
+    assert box.service.failed_version() == (None if passes else "99.0")
 
+
+async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monkeypatch):
+    """Root may write to any directory that exists."""
     (box.directory / "new").write_text("99.0")
     box.releases.publish(box.directory / "new", "99.0")
     monkeypatch.setattr(service, "update_method", lambda _: update_methods.SingleFileUpdate())
-    monkeypatch.setattr(service, "require_replaceable", refuse)
+    monkeypatch.setattr(program, "program_path", lambda _: f"{box.directory}/gone/garage-lite")
     status = await box.after(12)
-    assert status["available"]["refusal"] == "not writable" and not status["waitingFor"]
-    with pytest.raises(UpdateRefused, match="not writable"):
+    assert f"can't write to {box.directory}/gone," in status["available"]["refusal"]
+    assert not status["waitingFor"]
+    with pytest.raises(UpdateRefused, match="can't write"):
         box.service.install("99.0", no_way_back=False)
 
 
