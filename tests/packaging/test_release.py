@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -114,3 +115,19 @@ def test_a_result_replaces_the_one_before() -> None:
     again = armtest.with_row(page, "arm64", "| arm64 | good |")
     assert again.splitlines()[4:] == ["| armhf | good |", "| arm64 | good |"]
     assert armtest.with_row(again, "arm64", "| arm64 | good |") == again
+
+
+def test_a_failed_build_leaves_no_mount_behind(tmp_path, monkeypatch) -> None:
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode:
+        pytest.skip("only root can mount")
+    (target := tmp_path / "shm").mkdir()
+    (stand_in := tmp_path / "mmdebstrap").write_text(
+        f"#!/bin/sh\nmount -t tmpfs tmpfs {target} && touch {tmp_path}/mounted; kill -9 $$\n"
+    )
+    stand_in.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(roots, "is_foreign", lambda _: False)
+    monkeypatch.setattr(roots, "ensure_emulation", lambda _: None)
+    with pytest.raises(SystemExit, match="status -9"):
+        roots.make_root(tmp_path / "root", SimpleNamespace(debian="amd64"), [])
+    assert (tmp_path / "mounted").exists() and not target.is_mount()
