@@ -9,12 +9,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from garage_lite.core.heap import give_back_free_memory
 from garage_lite.core.limits import MEMORY_GARBAGE, MEMORY_KEPT
+from garage_lite.core.store.password_hash import one_at_a_time
 from garage_lite.server import main as server_main
 from garage_lite.system import (
     SystemEntropy,
     anonymous_bytes,
-    give_back_free_memory,
     raise_open_files_limit,
 )
 from tests.waiting import until_async
@@ -25,13 +26,17 @@ PIECES = 1600
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc can be asked to")
-def test_memory_between_what_is_in_use_is_given_back() -> None:
+@pytest.mark.parametrize("for_slow_hash", [False, True])
+def test_memory_between_what_is_in_use_is_given_back(for_slow_hash) -> None:
     pieces = [bytes([1]) * PIECE_BYTES for _ in range(PIECES)]
     before = anonymous_bytes()
     kept = pieces[::2]
     del pieces
-    give_back_free_memory()
-    given = before - anonymous_bytes()
+    if for_slow_hash:
+        given = before - one_at_a_time(anonymous_bytes)
+    else:
+        give_back_free_memory()
+        given = before - anonymous_bytes()
     assert len(kept) == PIECES // 2
     assert given > PIECES // 2 * PIECE_BYTES * 0.8, f"{given / MIB:.0f} MiB"
 

@@ -41,7 +41,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.block",),
     ("core.table",),
     ("core.sync",),
-    ("core.executor", "core.tasks"),
+    ("core.executor", "core.heap", "core.tasks"),
     ("core.disk",),
     ("core.net",),
     ("core.cluster",),
@@ -63,6 +63,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
 
 IMPURE = (
     "core.executor",
+    "core.heap",
     "core.tasks",
     "core.disk",
     "core.net",

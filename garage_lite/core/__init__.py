@@ -17,6 +17,7 @@ nothing of HTTP, S3's wire format or the command line.
     tracing     tracing spans
     findings    results of offline checks
     executor    thread pool for blocking work
+    heap        settings of the memory allocator
     tasks       background tasks, cancellation and concurrent steps
     text/       typed input and the formatting of messages
     model/      row types: objects, uploads, buckets, access keys

@@ -27,6 +27,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
+from garage_lite.core.heap import give_back_free_memory, share_one_heap
 from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
@@ -46,10 +47,8 @@ from garage_lite.system import (
     SystemEntropy,
     anonymous_bytes,
     exit_now,
-    give_back_free_memory,
     pause,
     raise_open_files_limit,
-    share_one_heap,
     systemd_notifier,
     usable_cores,
 )

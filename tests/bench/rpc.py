@@ -18,6 +18,7 @@ from collections.abc import AsyncIterator
 from multiprocessing.connection import Connection
 from typing import Any
 
+from garage_lite.core.heap import share_one_heap
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.mesh.link import wide_cipher_names
 from garage_lite.core.net.rpc.identity import key_from_seed
@@ -25,7 +26,7 @@ from garage_lite.core.net.rpc.session import Handler, RpcClient, RpcReply, RpcRe
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.send_queue import BULK
-from garage_lite.system import SystemEntropy, share_one_heap
+from garage_lite.system import SystemEntropy
 from tests.bench.report import GB, calibrate
 
 SECRET = b"s" * 32

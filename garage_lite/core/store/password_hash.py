@@ -18,6 +18,7 @@ from nacl.exceptions import CryptoError
 from nacl.pwhash import argon2id
 
 from garage_lite.core.errors import StorageFailed, TooBusy
+from garage_lite.core.heap import give_back_free_memory
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.tasks import TaskSet
@@ -33,8 +34,12 @@ _HASHING: Final = threading.Lock()
 
 
 def one_at_a_time(work: Callable[[], T]) -> T:
-    """Run a slow hash in this thread, once no other thread of the process is running one."""
+    """Run a slow hash in this thread, once no other thread of the process is running one.
+
+    libsodium maps new memory for it, so it cannot reuse what transfers have left free in the heap.
+    """
     with _HASHING:
+        give_back_free_memory()
         return work()
 
 
