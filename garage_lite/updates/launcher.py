@@ -7,6 +7,7 @@ the new version.
 
 from __future__ import annotations
 
+import ctypes
 import os
 import select
 import signal
@@ -35,6 +36,7 @@ STEADY_SECONDS: Final = 10.0
 """Time for which the new version must then keep running to count as healthy."""
 STOP_SECONDS_MAX: Final = 20.0
 _FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, RESTART_SIGNAL)
+_PR_SET_PDEATHSIG: Final = 1
 
 
 def launch_new_version(arguments: Sequence[str], environ: Mapping[str, str]) -> int | None:
@@ -67,13 +69,16 @@ def _follow_record(
     Raises OSError only before the new version has taken over.
     """
     step = startup_action(record, __version__)
-    if record is None or step is StartupAction.RUN_CURRENT:
+    if record is None:
+        _report(f"{installation.record_path} is damaged; running {__version__}")
+        return None
+    if step is StartupAction.RUN_CURRENT:
         return None
     if step is StartupAction.CLEAN_UP:
         installation.clear()
         return None
     if step is StartupAction.GIVE_UP:
-        installation.write_record(record.failed("its trial was interrupted repeatedly"))
+        _roll_back(installation, record, "its trial was interrupted repeatedly")
         return None
     if step is StartupAction.TRY:
         record = record.tried()
@@ -86,13 +91,17 @@ def _follow_record(
         return trial.wait()
     if failure:
         trial.terminate()
-        _report(f"version {record.version} failed to run: {failure}; rolled back to {__version__}")
-        installation.write_record(record.failed(failure))
+        _roll_back(installation, record, failure)
         return None
     _promote(
         installation, record, promoted_by_command=step is StartupAction.TRY and record.by_command
     )
     return trial.wait()
+
+
+def _roll_back(installation: Installation, record: UpdateRecord, why: str) -> None:
+    _report(f"version {record.version} failed to run: {why}; rolled back to {__version__}")
+    installation.write_record(record.failed(why))
 
 
 def _promote(installation: Installation, record: UpdateRecord, promoted_by_command: bool) -> None:
@@ -202,8 +211,9 @@ def _exec_child(
     path: str, arguments: Sequence[str], settings: dict[str, str], ignored: set[int]
 ) -> None:
     """Execute the new version in the child. Its own process group lets the launcher kill all
-    descendants."""
+    descendants. It ends with a killed launcher, or it would keep the node's ports and data."""
     try:
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
         os.setpgid(0, 0)
         for number in _FORWARDED:
             signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)

@@ -43,7 +43,7 @@ BUILT = os.environ.get("TESTED_UPDATE", "")
 OLD, NEW = (__version__, "99.0.0") if BUILT else ("0.1.0", "0.2.0")
 
 SCRIPT = """#!{python}
-import os, signal, sys
+import ctypes, os, signal, sys
 path, ours = os.path.realpath(sys.argv[0]), "_PYI_ARCHIVE_FILE"
 if os.environ.get(ours) == path:
     sys.frozen, sys._MEIPASS, sys.executable = True, "/unpacked", path
@@ -52,6 +52,7 @@ if os.environ.get(ours) == path:
     main()
 child = os.fork()
 if not child:
+    ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG
     os.execve(sys.executable, [sys.executable, *sys.argv], {{**os.environ, ours: path}})
 for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2):
     signal.signal(number, lambda number, _: os.kill(child, number))

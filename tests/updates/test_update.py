@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -116,6 +117,23 @@ def test_a_reload_does_not_end_a_trial(node: ProgramNode, release: Path, outcome
     node.stop()
 
 
+def test_a_kill_ends_the_new_version_too(node: ProgramNode, release: Path) -> None:
+    node.stop()
+    node.hold_file.touch()
+    assert node.update(str(release / "new.update")).status == 0
+    node.start()
+    assert node.running_version() == NEW
+    with open(os.pidfd_open(family(node.process.pid)[-1]), "rb", buffering=0) as new_version:
+        node.process.kill()
+        assert select.select([new_version], [], [], 30)[0], "it keeps running"
+    node.kill()
+    (node.directory / "garage-lite.update").write_bytes(bytes(512))
+    node.start()
+    assert node.running_version() == OLD
+    assert "garage-lite.update is damaged; running 0.1.0" in node.log.read_text()
+    node.stop()
+
+
 def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release: Path) -> None:
     """The power fails in the middle of each trial start."""
     node.stop()
@@ -131,6 +149,7 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
     assert node.running_version() == OLD
     found = decode(record.read_bytes())
     assert found is not None and found.stage is UpdateStage.FAILED
+    assert "interrupted repeatedly; rolled back to 0.1.0" in node.log.read_text()
     node.stop()
 
 
