@@ -67,8 +67,8 @@ def update(context: Context) -> None:
         _await_outcome(installation, version)
     except PermissionError as error:
         raise CommandFailed(
-            f"{error.filename or program}: {error.strerror}. Run this as the owner of {program},"
-            " or as root"
+            f"{error.filename or program}: {error.strerror}. Run this as root, or as the node's"
+            f" user if that may write to {installation.directory}"
         ) from error
     except OSError as error:
         raise CommandFailed(

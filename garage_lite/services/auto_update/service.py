@@ -41,6 +41,9 @@ FAILED_CHECKS_MAX: Final = 72
 FAILED_ATTEMPTS_MAX: Final = 3
 """So many failures in a row raise an alert."""
 DAMAGED: Final = "The saved update settings are damaged. Choose them again."
+TRIAL_SECONDS_MAX: Final = 600
+"""Once a node listens, its trial normally ends within a minute."""
+NOT_FINAL: Final = "The last update has not become final. See the log, and restart the node."
 INTERRUPTED: Final = "its installation did not finish"
 
 
@@ -54,6 +57,7 @@ class AutoUpdate:
     ) -> None:
         self._console, self._runner, self._reason_to_wait = console, runner, reason_to_wait
         self._is_on_trial, self._was_on_trial = is_on_trial, False
+        self._final_by_s = self._after(TRIAL_SECONDS_MAX)
         self._scheduler = Scheduler(runner, self._next_job)
         self._saving = asyncio.Lock()
         self._settings, self._is_damaged = UpdateSettings(), False
@@ -81,6 +85,8 @@ class AutoUpdate:
 
     async def stop(self) -> None:
         await self._scheduler.stop()
+        if self._was_on_trial:  # This may be the restart for a downgrade.
+            await self._note_own_version()
 
     # --- what the owner sees
 
@@ -94,8 +100,15 @@ class AutoUpdate:
             return DAMAGED if self._is_damaged else None
         if failed := self._failure():
             return f"Version {failed[0]} is not tried again automatically: {failed[1]}"
+        if overdue := self._overdue_trial():
+            return overdue
+        if self._settings.mode == "install" and self._release and self._release.refusal:
+            return self._release.refusal
         has_lasted = self._failed_checks >= FAILED_CHECKS_MAX
         return self._error if has_lasted or self._failed_attempts >= FAILED_ATTEMPTS_MAX else None
+
+    def _overdue_trial(self) -> str | None:
+        return NOT_FINAL if self._is_on_trial() and self._after() >= self._final_by_s else None
 
     def failed_version(self) -> str | None:
         return failed[0] if (failed := self._failure()) else None
@@ -117,7 +130,7 @@ class AutoUpdate:
             "checking": self._is_checking,
             "checkedAt": format_optional_date(self._checked_ms),
             "requested": bool(self._requested),
-            "error": DAMAGED if self._is_damaged else self._error,
+            "error": DAMAGED if self._is_damaged else self._error or self._overdue_trial(),
         }
         if failed := self._failure():
             found["failed"] = {"version": failed[0], "why": failed[1]}
@@ -305,7 +318,7 @@ class AutoUpdate:
         if error:
             self._requested = ""
             self._failed_attempts += 1
-            self._set_error(error)
+            self._set_error(f"The last attempt to install failed: {error}")
 
     def _set_error(self, error: str | None) -> None:
         if error and error != self._error:

@@ -152,7 +152,7 @@ async def test_a_downgrade_is_no_failure_and_is_not_undone(box, monkeypatch, was
     assert box.installed == ["99.0", "99.1"]
 
 
-@pytest.mark.parametrize("passes", [True, False])
+@pytest.mark.parametrize("passes", ["and runs on", "and stops at once", False])
 async def test_only_a_version_that_passed_its_trial_counts_as_downgraded(box, monkeypatch, passes):
     await box.after()
     (box.directory / "trial").touch()
@@ -161,11 +161,20 @@ async def test_only_a_version_that_passed_its_trial_counts_as_downgraded(box, mo
     await box.after()
     (box.directory / "trial").unlink()
     if passes:
-        await box.after()
+        await (box.after() if passes == "and runs on" else box.service.stop())
     monkeypatch.setattr(service, "__version__", "98.0")
     await box.restart()
     assert (await box.after(24))["waitingFor"] == ("downgraded" if passes else None)
     assert box.service.failed_version() == (None if passes else "99.0")
+
+
+async def test_a_trial_that_does_not_end_is_reported(box):
+    await box.service.change("notify", None)
+    (box.directory / "trial").touch()
+    assert (await box.after())["error"] is box.service.problem() is None
+    assert (await box.after(1))["error"] == box.service.problem() == service.NOT_FINAL
+    (box.directory / "trial").unlink()
+    assert box.service.problem() is None
 
 
 async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monkeypatch):
@@ -176,7 +185,7 @@ async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monk
     monkeypatch.setattr(program, "program_path", lambda _: f"{box.directory}/gone/garage-lite")
     status = await box.after(12)
     assert f"can't write to {box.directory}/gone," in status["available"]["refusal"]
-    assert not status["waitingFor"]
+    assert not status["waitingFor"] and box.service.problem() == status["available"]["refusal"]
     with pytest.raises(UpdateRefused, match="can't write"):
         box.service.install("99.0", no_way_back=False)
 
@@ -204,7 +213,7 @@ async def test_a_damaged_download_is_repeated_and_reported_if_it_lasts(box):
     for _ in range(service.FAILED_ATTEMPTS_MAX):
         assert box.service.problem() is None
         await box.after(24)
-    assert "does not match" in box.service.problem()
+    assert re.match("The last attempt to install failed: .*does not match", box.service.problem())
     box.publish("99.0")
     await box.after(1)
     assert box.installed == ["99.0"]
