@@ -31,6 +31,7 @@ FOR_THREADS: Final = {
     "disk.fs.files",
     "disk.pack.store",
     "health.conditions",
+    "heap",
     "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",
