@@ -269,10 +269,10 @@ def test_a_real_restored_node_invites_a_second_one(tmp_path):
         second.cli("node", "join", first.cli("node", "invite", "--quiet").strip())
         second.start()
         cluster.until(first.connections)
-        added = {
-            each["id"] for each in second.asked("GetClusterStatus")["nodes"] if not each["role"]
-        }
-        first.cli("layout", "assign", added.pop(), "--zone", "far", "--capacity", "1G")
+        # The second node may not have the layout yet, and would then show no role for either.
+        nodes = first.asked("GetClusterStatus")["nodes"]
+        (added,) = (each["id"] for each in nodes if not each["role"])
+        first.cli("layout", "assign", added, "--zone", "far", "--capacity", "1G")
         assert "replicated 2 times" in first.cli("layout", "apply", "--version", "2")
         cluster.until(lambda: second.asked("GetClusterLayout")["version"] == 2)
         assert cluster.until(lambda: second.asked("ListBuckets"))[0]["globalAliases"] == ["photos"]
