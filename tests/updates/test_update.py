@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import select
+import shutil
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from garage_lite.updates.plan import UpdateStage, decode
+from garage_lite.updates.plan import UpdateRecord, UpdateStage, decode
+from garage_lite.updates.program import installation_of
 from selftest import family
 from tests.updates.programs import (
     HOLD,
@@ -151,6 +154,31 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
     assert found is not None and found.stage is UpdateStage.FAILED
     assert "interrupted repeatedly; rolled back to 0.1.0" in node.log.read_text()
     node.stop()
+
+
+def test_repeating_an_interrupted_command_makes_the_update_final(node, release):
+    """Root's command replaces the program for a node that may not. Here it has ended too early."""
+    node.stop()
+    assert node.update(str(release / "new.update")).status == 0
+    installation = installation_of(str(node.program))
+    installation.write_record(UpdateRecord(NEW, by_command=True))
+    node.start()
+    until(lambda: installation.record().stage is UpdateStage.WORKS, log=node.log_tail)
+    assert (node.running_version(), node.version()) == (NEW, OLD)
+    repeated = node.update(str(release / "new.update"))
+    assert repeated.status == 0 and "is already running" in repeated.text, repeated
+    assert node.running_version() == node.version() == NEW and installation.record() is None
+
+
+def test_a_folder_without_write_permission_is_named(release, tmp_path):
+    program = shutil.copy2(release / "old", tmp_path / "garage-lite")
+    unprivileged = ["setpriv", "--bounding-set=-dac_override"] if os.geteuid() == 0 else []
+    command = [*unprivileged, program, "update", release / "new.update"]
+    tmp_path.chmod(0o500)
+    done = subprocess.run(command, capture_output=True, text=True)
+    tmp_path.chmod(0o700)
+    assert done.returncode == 1 and f"if that may write to {tmp_path}" in done.stderr, done
+    assert list(tmp_path.iterdir()) == [program]
 
 
 def test_what_is_not_right_changes_nothing(

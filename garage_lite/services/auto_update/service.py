@@ -43,7 +43,10 @@ FAILED_ATTEMPTS_MAX: Final = 3
 DAMAGED: Final = "The saved update settings are damaged. Choose them again."
 TRIAL_SECONDS_MAX: Final = 600
 """Once a node listens, its trial normally ends within a minute."""
-NOT_FINAL: Final = "The last update has not become final. See the log, and restart the node."
+NOT_FINAL: Final = (
+    "The last update has not become final. If garage-lite update was interrupted, repeat it."
+    " Otherwise see the log, and restart the node."
+)
 INTERRUPTED: Final = "its installation did not finish"
 
 
