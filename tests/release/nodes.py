@@ -97,6 +97,18 @@ def wait_until_healthy(cluster):
     cluster.until(lambda: all(n.asked("GetClusterHealth")["status"] == "healthy" for n in nodes))
 
 
+def sync_tables(cluster):
+    """Bring every replica up to date. An acknowledged write may have reached only a quorum."""
+
+    def has_finished(node):
+        (workers,) = node.asked("ListWorkers?node=self", {})["success"].values()
+        (worker,) = (each for each in workers if each["name"] == "Table sync worker")
+        return worker["state"] == "idle" and not worker["queueLength"]
+
+    cluster.nodes[0].cli("repair", "-a", "--yes", "tables")
+    cluster.until(lambda: all(map(has_finished, cluster.nodes)))
+
+
 def damage_found(node):
     """Run `doctor` on a stopped node, and return each finding of damage as a line of text."""
     report = node.directory / "doctor.json"
