@@ -8,6 +8,19 @@ PINNED = Path(__file__).resolve().parent / "pinned"
 RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 """The commits that are pinned."""
 BACKUP_FOLDER = "released-backup"
+FORMAT_1_RELEASE = "1225d80"
+"""The only release with data format 1. All others have format 2."""
+FORMAT_2_RELEASES = [each for each in RELEASES if each != FORMAT_1_RELEASE]
+
+
+def manifest_of(release, name):
+    return json.loads((PINNED / release / f"{name}.json").read_text())
+
+
+def releases_with(name, fact=None):
+    """Return the releases that have the archive `name`, and `fact` among its features."""
+    found = [each for each in RELEASES if (PINNED / each / f"{name}.json").exists()]
+    return [x for x in found if not fact or fact in manifest_of(x, name).get("features", ())]
 
 
 def version_of(release):
@@ -37,4 +50,4 @@ def unpack(release, name, directory):
     """Extract the archive `name` of a release, and return its manifest."""
     with tarfile.open(PINNED / release / f"{name}.tar.xz") as archive:
         extract(archive, directory)
-    return json.loads((PINNED / release / f"{name}.json").read_text())
+    return manifest_of(release, name)

@@ -10,6 +10,8 @@ the tests pick up. Never edit or regenerate the files of a published release. Th
     other *.txt                      the interface, one name per line (see interface.py)
     single.tar.xz, cluster.tar.xz    the directories of a wizard-made node and of three nodes
     single.json, cluster.json        their test credentials, recovery kit and recorded answers
+    friends.tar.xz, friends.json     two friends, and an encrypted backup (see backups.py)
+    loss.tar.xz, loss.json           a node with an unaccepted loss, and its backup (the same)
 
 single.tar.xz also holds a backup of its node.
 
@@ -27,12 +29,13 @@ from pathlib import Path
 from garage_lite import __version__
 from tests.cluster.processes import ProcessCluster, is_settled
 from tests.e2e.browser import PASSWORD
-from tests.release import interface
+from tests.release import backups, interface
 from tests.release.answers import changed_answers
 from tests.release.archives import BACKUP_FOLDER, PINNED, pack
 from tests.release.dataset import AFTER_SNAPSHOT
-from tests.release.features import LONG_LINKS, FeatureDataset, remote_server
+from tests.release.features import remote_server
 from tests.release.nodes import ROOT, TreeNode, WizardNode, post_form, program
+from tests.release.people import LONG_INVITATIONS, PeopleDataset
 
 SCRATCH = Path("/srv")
 HOST_NAME = "pinned"
@@ -49,11 +52,12 @@ def write_interface(target):
         (target / f"{name}.txt").write_text("".join(f"{entry}\n" for entry in sorted(entries)))
 
 
-def fill(node, metadata_dirs):
+def fill(node, metadata_dirs, peer=None):
     """Write the data set, with rows in both SSTables and the WAL, and return its manifest."""
-    data = FeatureDataset(node)
+    data = PeopleDataset(node)
     data.write_catalog()
     data.write_feature_catalog()
+    data.write_accounts()
     data.write_objects("sstable")
     data.write_feature_objects("sstable")
     for number in range(40):
@@ -71,6 +75,12 @@ def fill(node, metadata_dirs):
     data.admin("RotateClusterKey")
     data.write_feature_objects("wal")
     data.write_links(PASSWORD)
+    data.write_account_links(PASSWORD)
+    data.change_accounts()
+    if peer:
+        data.revoke_through(peer)
+    data.write_bucket_settings()
+    data.write_history()
     with remote_server(node.directory.with_name(f"{node.directory.name}-remote")) as remote:
         data.write_transfers(remote.node)
     kit = data.admin("CreateRecoveryKit")
@@ -94,7 +104,7 @@ def write_single(target):
     directory = SCRATCH / "single"
     directory.mkdir()
     node = WizardNode(directory)
-    node.program = program(ROOT, LONG_LINKS)
+    node.program = program(ROOT, LONG_INVITATIONS)
     try:
         node.start()
         node.set_up(finish=True)
@@ -118,7 +128,7 @@ def write_cluster(target):
     nodes = [TreeNode(directory / f"node{number}") for number in range(3)]
     addresses = [(f"127.21.0.{number + 1}", RPC_PORT) for number in range(3)]
     for node, (host, port) in zip(nodes, addresses, strict=True):
-        node.preamble = LONG_LINKS
+        node.preamble = LONG_INVITATIONS
         node.extra_settings = "rpc_bind_outgoing = true\n"
         node.configure(bind=host, rpc=port, public=f"{host}:{port}")
     cluster, first = ProcessCluster(nodes), nodes[0]
@@ -127,7 +137,7 @@ def write_cluster(target):
         cluster.until(lambda: all(map(is_settled, nodes)))
         code = first.cli("setup-code", "--directory", str(first.directory / "meta")).strip()
         assert post_form(first, "/setup/claim", code=code, password=PASSWORD).status == 303
-        manifest = fill(first, [node.directory / "meta" for node in nodes])
+        manifest = fill(first, [node.directory / "meta" for node in nodes], nodes[1])
         for node in nodes:
             assert not (changed := changed_answers(node, manifest)), changed
         ids = [node.id() for node in nodes]
@@ -138,6 +148,14 @@ def write_cluster(target):
     names = [f"{node.directory.name}/{name}" for node in nodes for name in ("meta", "data")]
     pack(directory, names, target / "cluster.tar.xz")
     write_manifest(target / "cluster.json", nodes=ids, addresses=addresses, **manifest)
+
+
+def write_with_backups(target, name, write):
+    directory = SCRATCH / name
+    directory.mkdir()
+    names, manifest = write(directory)
+    pack(directory, names, target / f"{name}.tar.xz")
+    write_manifest(target / f"{name}.json", directory=str(directory), **manifest)
 
 
 def write_manifest(path, answers, **fields):
@@ -158,6 +176,8 @@ def write_release(commit):
     write_interface(target)
     write_single(target)
     write_cluster(target)
+    write_with_backups(target, "friends", backups.write_friends)
+    write_with_backups(target, "loss", backups.write_loss)
 
 
 def main(commit):

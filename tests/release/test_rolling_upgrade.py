@@ -305,7 +305,8 @@ def console_of(node):
 
 def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cluster):
     first, second, last = cluster.nodes
-    has_links = feature_level(last) >= 2
+    released_level = feature_level(last)
+    has_links, has_all_kinds = released_level >= 2, released_level >= 3
 
     def download(url):
         parts = urlsplit(url)
@@ -325,8 +326,14 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
         assert download(early["url"]) == [404] * 3
     else:
         assert early is None
-    with pytest.raises(AssertionError, match="Finish updating every node"):
-        console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
+    if has_all_kinds:
+        early = console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
+        assert download(early["url"]) == [403] * 3
+        console("DELETE", f"/api/links/{early['id']}")
+        assert download(early["url"]) == [404] * 3
+    else:
+        with pytest.raises(AssertionError, match="Finish updating every node"):
+            console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
     old_tree = last.tree
     presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
     assert download(presigned) == [b"shared"] * 3
@@ -355,4 +362,4 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
     last.start()
     upgrade(cluster, first)
     assert send(first) == 413
-    assert download(protected["url"]) == [403, 403, 404]
+    assert download(protected["url"]) == [403, 403, 403 if has_all_kinds else 404]

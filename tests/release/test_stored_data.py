@@ -99,9 +99,11 @@ def test_cluster_node_is_restored_and_catches_up(three_nodes, source, monkeypatc
     assert late_object(node, manifest).body == b"later"
 
 
-@pytest.mark.parametrize("name", ["single", "cluster"])
-def test_archives_hold_no_paths_of_a_real_machine(release, name):
-    content = lzma.decompress((PINNED / release / f"{name}.tar.xz").read_bytes())
+@pytest.mark.parametrize(
+    "archive", sorted(path.relative_to(PINNED).as_posix() for path in PINNED.glob("*/*.tar.xz"))
+)
+def test_archives_hold_no_paths_of_a_real_machine(archive):
+    content = lzma.decompress((PINNED / archive).read_bytes())
     # Each data directory has a subdirectory named tmp.
     assert re.findall(rb"/(?<!data/)(?:tmp|work|root|home)/[ -~]*", content) == []
 

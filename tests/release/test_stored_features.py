@@ -10,7 +10,7 @@ import pytest
 from garage_lite.services.backup.generations import format_utc
 from garage_lite.system import SystemClock
 from tests.release.answers import changed_answers, differences, send
-from tests.release.archives import BACKUP_FOLDER, RELEASES
+from tests.release.archives import BACKUP_FOLDER, releases_with
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
 from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form
 from tests.release.released_code import extract_release
@@ -23,7 +23,7 @@ __all__ = ["single", "three_nodes"]
 BYPASS = {"x-amz-bypass-governance-retention": "true"}
 
 
-@pytest.fixture(params=[each for each in RELEASES if each != "1225d80"])
+@pytest.fixture(params=releases_with("single", "locks"))
 def release(request):
     """The releases that have these features."""
     return request.param
@@ -102,9 +102,8 @@ def check_encryption(client):
 def check_links(client):
     link, node = client.facts["link"], client.node
     console = console_session(node, post_form(node, "/login", password=client.manifest["password"]))
-    assert [(each["id"], each["hasFile"]) for each in console("GET", "/api/links")] == [
-        (link["id"], True)
-    ]
+    listed = console("GET", f"/api/links?bucket={client.bucket_id('plain')}")
+    assert [(each["id"], each["hasFile"]) for each in listed] == [(link["id"], True)]
     assert client.status("GET", link["path"], api="anonymous") == 200
     console("DELETE", f"/api/links/{link['id']}")
     assert client.status("GET", link["path"], api="anonymous") == 404
@@ -202,6 +201,7 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     assert exported("converted", "--from-backup", folder, "--to", made) == from_disks
 
 
+@pytest.mark.parametrize("release", ["ee5fa55e"])
 def test_this_command_backs_up_a_running_node_of_the_release(release, tmp_path):
     """As after a package update without a restart. The release then leaves that backup alone."""
     node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")

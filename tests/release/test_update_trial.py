@@ -27,7 +27,7 @@ from tests.cluster.processes import ProcessCluster, is_settled
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.process import READY_SECONDS_MAX
-from tests.release.archives import RELEASES, version_of
+from tests.release.archives import FORMAT_1_RELEASE, FORMAT_2_RELEASES, RELEASES, version_of
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
 from tests.release.released_code import extract_release
@@ -35,22 +35,22 @@ from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
-FORMATS = {"1225d80": 1, "ee5fa55e": 2}
+FORMATS = {FORMAT_1_RELEASE: 1} | dict.fromkeys(FORMAT_2_RELEASES, 2)
 """The data format of each release."""
-LAUNCHERS = {
-    "1225d80": ("updates/launching.py", "_hear"),
-    "ee5fa55e": ("updates/launcher.py", "_read_status"),
+LAUNCHERS = dict.fromkeys(RELEASES, ("updates/launcher.py", "_read_status")) | {
+    "1225d80": ("updates/launching.py", "_hear")
 }
 """The module that runs a trial in each release, and its method that waits for the new version."""
-from_format_1 = pytest.mark.parametrize("release", ["1225d80"], indirect=True, scope="module")
-from_format_2 = pytest.mark.parametrize("release", ["ee5fa55e"], indirect=True, scope="module")
-OLD, NEW = "0.1.0", __version__
+from_format_1 = pytest.mark.parametrize(
+    "release", [FORMAT_1_RELEASE], indirect=True, scope="module"
+)
+from_format_2 = pytest.mark.parametrize("release", FORMAT_2_RELEASES, indirect=True, scope="module")
+NEW = __version__
 NAME = f"garage-lite-{NEW}-{own_architecture()}"
 
 
 @pytest.fixture(scope="module")
 def release(request):
-    assert version_of(request.param) == OLD
     return request.param
 
 
@@ -61,11 +61,12 @@ def programs(release, tmp_path_factory):
     launcher, wait = LAUNCHERS[release]
     steady = f"        if self.{wait}(STEADY_SECONDS)"
     changes = [*QUICK["updates/launcher.py"], (steady, HOLD.format(wait) + steady)]
-    make_program(folder / "old", OLD, {launcher: changes}, tree=extract_release(release, folder))
+    old, tree = version_of(release), extract_release(release, folder)
+    make_program(folder / "old", old, {launcher: changes}, tree=tree)
     key = folder / "key"
     key.touch(0o600)
     key.write_text(bytes(KEY).hex())
-    made = signing.sign_files([make_program(folder / NAME, NEW)], key, NEW, since=OLD)
+    made = signing.sign_files([make_program(folder / NAME, NEW)], key, NEW, since=old)
     signing.sign_no_way_back(made[0], key)
     return folder
 
@@ -177,7 +178,7 @@ def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs,
     node.cli("meta", "snapshot")
     os.kill(family(node.process.pid)[-1], signal.SIGKILL)
     until(lambda: node.record().stage is UpdateStage.FAILED, log=node.log_tail)
-    assert node.running_version() == node.version() == OLD
+    assert node.running_version() == node.version() == version_of(release)
     assert node.formats() == (FORMATS[release],) * 2
     node.check()
     node.write("afterwards")
@@ -240,7 +241,7 @@ def test_the_console_updates_despite_a_reload_and_then_the_release_refuses(node,
 
 
 @from_format_2
-def test_the_console_updates_and_the_release_still_reads_everything(node, programs):
+def test_the_console_updates_and_the_release_still_reads_everything(node, programs, release):
     node.claim()
     console = Client(node)
     taken = console.call("PUT", "/api/update", (programs / f"{NAME}.update").read_bytes())
@@ -253,7 +254,7 @@ def test_the_console_updates_and_the_release_still_reads_everything(node, progra
     node.stop()
     node.install(programs / "old")
     node.start()
-    assert node.running_version() == OLD
+    assert node.running_version() == version_of(release)
     node.check()
     node.write("downgraded")
     node.cli("meta", "compact")
@@ -300,7 +301,7 @@ def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(pr
         last.write("through the node")
         os.kill(family(last.process.pid)[-1], signal.SIGKILL)
         until(lambda: last.record().stage is UpdateStage.FAILED, log=last.log_tail)
-        assert last.running_version() == OLD and last.formats() == (1, 1)
+        assert last.running_version() == version_of(FORMAT_1_RELEASE) and last.formats() == (1, 1)
         cluster.until(lambda: last.connections() == 2)
         last.check()
         first.stop()
