@@ -3,7 +3,7 @@
 
     python3 packaging/release.py key release.key
     python3 packaging/release.py make --key release.key --gpg-key ID --url URL --maintainer WHO
-    python3 packaging/release.py sign --key release.key dist/garage-lite-0.2.0-amd64
+    python3 packaging/release.py sign --key release.key dist/garage-lite-0.3.0-amd64
 
 Signing writes `<file>.update` beside each product, which contains it, and `garage-lite.update`,
 which lists all of them. A single-file program also gets `<file>.no-way-back.update`, for the
