@@ -22,6 +22,14 @@ INTERRUPTED: Final = 130
 SERVER_COMMANDS: Final = (("server",), ("quick-start",), ("appliance",))
 """Commands that run a node, and that are therefore handed to a pending new version of the
 program."""
+LINUX_COMMANDS: Final = (
+    *SERVER_COMMANDS,
+    ("caretaker",),
+    ("doctor",),
+    ("export",),
+    *(("backup", verb) for verb in ("create", "list", "verify", "restore")),
+)
+"""Commands that run a node or its storage code, whose durability depends on Linux."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -40,6 +48,14 @@ def main(arguments: Sequence[str]) -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     return status
+
+
+def runs_on(platform: str, command: tuple[str, ...]) -> bool:
+    """Return whether a command works on a `sys.platform`. macOS and BSD can control a remote node,
+    but Windows lacks modules that every command imports."""
+    if platform.startswith(("linux", "android")):
+        return True
+    return platform != "win32" and command not in LINUX_COMMANDS
 
 
 def _main(arguments: Sequence[str]) -> int:
@@ -66,6 +82,12 @@ def _main(arguments: Sequence[str]) -> int:
         return 0
     except UsageError as error:
         print_error(str(error))
+        return 1
+    if not runs_on(sys.platform, command.path):
+        print_error(
+            f"`garage-lite {' '.join(command.path)}` needs Linux, so on this system run it in the"
+            " container, as garage_lite/web/manual/container.md describes."
+        )
         return 1
     if command.path in SERVER_COMMANDS:
         from garage_lite.updates.launcher import launch_new_version
