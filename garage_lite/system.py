@@ -1,4 +1,4 @@
-"""Access to the machine's clocks, sleep, randomness, CPU count and memory, and to process exit.
+"""Access to the machine's clocks, sleep, randomness and memory, and to process exit.
 
 No other module reads or changes these directly.
 """
@@ -13,6 +13,7 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from garage_lite.core import optional
 from garage_lite.core.ports import Clock
 
 if TYPE_CHECKING:
@@ -46,9 +47,8 @@ class SystemClock(Clock):
         return time.time_ns() // 1000
 
     def monotonic_us(self) -> int:
-        # CLOCK_BOOTTIME also advances while the machine is suspended, so leases still expire on
-        # time.
-        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000
+        # It also advances while the machine is suspended, so leases still expire on time.
+        return optional.boot_time_ns() // 1000
 
 
 class SystemEntropy:
@@ -108,11 +108,6 @@ def find_certificate_authorities() -> None:
     bundle = next(filter(os.path.isfile, CA_BUNDLES), None)
     if bundle is not None and bundle != CA_BUNDLES[0]:
         os.environ["SSL_CERT_FILE"] = bundle
-
-
-def usable_cores() -> int:
-    """Return the number of CPU cores that this process may use."""
-    return len(os.sched_getaffinity(0))
 
 
 def raise_open_files_limit() -> None:

@@ -14,7 +14,6 @@ import http.client
 import itertools
 import json
 import os
-import select
 import shlex
 import signal
 import socket
@@ -67,6 +66,18 @@ root_domain = ".s3.localhost"
 api_bind_addr = "127.0.0.1:{admin}"
 admin_token = "admin-token-of-a-test"
 """
+
+
+def has_ended(process: int) -> bool:
+    """Return whether a process, which need not be our child, has ended and closed its files.
+
+    Its first thread becomes a zombie before the others have ended.
+    """
+    try:
+        status = Path(f"/proc/{process}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return "\nState:\tZ" in status and "\nThreads:\t1\n" in status
 
 
 @dataclass(frozen=True)
@@ -141,12 +152,9 @@ class NodeProcess:
         if process is None or process.poll() is not None:
             return
         listed = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()
-        children = [os.pidfd_open(int(child)) for child in listed.split()]
         process.kill()
         process.wait()
-        for child in children:
-            select.select([child], [], [], STOP_SECONDS_MAX)
-            os.close(child)
+        until(lambda: all(has_ended(int(child)) for child in listed.split()), STOP_SECONDS_MAX)
 
     def cli(self, *words: str, timeout: float = 30) -> str:
         """Run a CLI command and return its output. Raises AssertionError if it fails."""

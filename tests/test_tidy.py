@@ -41,6 +41,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.block",),
     ("core.table",),
     ("core.sync",),
+    ("core.optional",),
     ("core.executor", "core.heap", "core.tasks"),
     ("core.disk",),
     ("core.net",),
@@ -62,6 +63,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
 """From the bottom up. A package may import itself and the layers below its own."""
 
 IMPURE = (
+    "core.optional",
     "core.executor",
     "core.heap",
     "core.tasks",
@@ -83,6 +85,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
     "os": (
+        "core.optional",
         "services.backup.host",
         "services.export.folder",
         "services.export.tree",
@@ -100,6 +103,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "shutil": ("cli.local.quick_start",),
     "signal": ("server.listeners", "server.main", "updates.launcher", "updates.program"),
     "socket": (
+        "core.optional",
         "appliance.main",
         "privileged.server",
         "privileged.web_ports",
@@ -128,7 +132,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "core.executor",
         "core.store.password_hash",
     ),
-    "time": ("system",),
+    "time": ("core.optional", "system"),
     "uuid": (),
 }
 """Libraries that do I/O, and the modules that may import each. `core` uses its ports instead."""
@@ -284,6 +288,69 @@ def test_only_named_modules_do_io() -> None:
         if name in IO_MODULES and not within(module.name, IO_MODULES[name])
     ]
     assert not bad
+
+
+OPTIONAL_NAMES = re.compile(
+    r"""
+    os\.(RWF_|POSIX_|MFD_|EFD_|GRND_|SPLICE_|SEEK_(DATA|HOLE)|O_(DIRECT$|TMPFILE|NOATIME|PATH)
+        |posix_|sched_|pidfd_|timerfd_|preadv|pwritev|fdatasync|copy_file_range|sendfile|splice
+        |memfd_create|eventfd|getrandom|statx|setns|unshare|nice|\w+xattr).*
+    | socket\.(TCP_(?!NODELAY)|EAI_(NODATA|ADDRFAMILY)|MSG_(?!PEEK)|UDP_|IPPROTO_MPTCP
+        |SO_(?!REUSEADDR|KEEPALIVE|PEERCRED|LINGER|ERROR|TYPE|SNDBUF|RCVBUF)).*
+    | time\.CLOCK_.* | mmap\.(MADV_|MAP_(?!SHARED|PRIVATE)).* | select\.(epoll|EPOLL).*
+    | fcntl\.(F_(?![GS]ETF[LD])|FICLONE).* | signal\.(pidfd_|SIGRT).* | resource\.prlimit
+    | errno\.(EUCLEAN|EREMOTEIO|ENOMEDIUM|EMEDIUMTYPE|ENOKEY|EHWPOISON) | hashlib\.scrypt
+    | (bz2|compression|ctypes|curses|dbm|lzma|readline|sqlite3|tkinter|_cffi_backend)(\..*)?
+    """,
+    re.VERBOSE,
+)
+"""What depends on the headers and libraries that a Python was built with."""
+SYSTEM_MODULES = {"errno", "fcntl", "mmap", "os", "resource", "select", "signal", "socket", "time"}
+
+
+def optional_names(tree: ast.Module) -> set[str]:
+    """Return the optional names and modules that code uses, and its own checks for any.
+
+    A module that is imported only for its types does not count.
+    """
+    found: set[str] = set()
+    for_types: set[ast.AST] = set()
+    for node in nodes(tree):
+        match node:
+            case ast.If(test=ast.Name("TYPE_CHECKING")):
+                for_types.update(node.body)
+            case ast.Import() if node not in for_types:
+                found.update(alias.name for alias in node.names)
+            case ast.ImportFrom() if node not in for_types:
+                found.update(f"{node.module}.{alias.name}" for alias in node.names)
+            case ast.Attribute(ast.Name(module)) if module in {"hashlib", *SYSTEM_MODULES}:
+                found.add(f"{module}.{node.attr}")
+            case ast.Call(ast.Name("getattr" | "hasattr"), [ast.Name(module), *_]) if (
+                module in SYSTEM_MODULES
+            ):
+                found.add(f"?{module}")
+    return {name for name in found if name.startswith("?") or OPTIONAL_NAMES.fullmatch(name)}
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("os.preadv(file, buffers, 0, os.RWF_NOWAIT)", {"os.preadv", "os.RWF_NOWAIT"}),
+        ("from socket import TCP_NODELAY, TCP_CORK", {"socket.TCP_CORK"}),
+        ("import ctypes.util, errno", {"ctypes.util"}),
+        ("hasattr(socket, name)", {"?socket"}),
+        ("if TYPE_CHECKING: import sqlite3", set()),
+        ("os.open(path, os.O_DIRECTORY)", set()),
+    ],
+)
+def test_optional_names_are_recognized(code: str, expected: set[str]) -> None:
+    assert optional_names(ast.parse(code)) == expected
+
+
+def test_optional_names_are_looked_up_in_one_module() -> None:
+    used = {module.name: optional_names(module.tree) for module in modules()}
+    assert used.pop("core.optional")
+    assert not {name: found for name, found in used.items() if found}
 
 
 def test_time_comes_in_through_the_clock() -> None:

@@ -16,6 +16,7 @@ nothing of HTTP, S3's wire format or the command line.
     metrics     counters and histograms
     tracing     tracing spans
     findings    results of offline checks
+    optional    constants and system calls that may be missing, with their fallbacks
     executor    thread pool for blocking work
     heap        settings of the memory allocator
     tasks       background tasks, cancellation and concurrent steps

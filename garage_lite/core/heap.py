@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
-import ctypes
 from typing import Final
+
+from garage_lite.core import optional
 
 _MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
 """M_ARENA_MAX, M_MMAP_THRESHOLD and M_TRIM_THRESHOLD from glibc's malloc.h, with their values."""
@@ -21,10 +21,8 @@ def share_one_heap() -> None:
     faulted in again page by page for the next block. That accounts for a fifth of the cost of a
     large upload.
     """
-    with contextlib.suppress(AttributeError, OSError):
-        mallopt = ctypes.CDLL(None).mallopt
-        for option, value in _MALLOC_OPTIONS:
-            mallopt(option, value)
+    for option, value in _MALLOC_OPTIONS:
+        optional.set_malloc_option(option, value)
 
 
 def give_back_free_memory() -> None:
@@ -34,5 +32,4 @@ def give_back_free_memory() -> None:
     small objects becomes fragmented: after hours of uploads it holds twice the memory that is in
     use.
     """
-    with contextlib.suppress(AttributeError, OSError):
-        ctypes.CDLL(None).malloc_trim(0)
+    optional.trim_heap()

@@ -36,6 +36,7 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.net.rpc.transport import cipher_in_threads
+from garage_lite.core.optional import usable_cores
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
@@ -50,7 +51,6 @@ from garage_lite.system import (
     pause,
     raise_open_files_limit,
     systemd_notifier,
-    usable_cores,
 )
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import (

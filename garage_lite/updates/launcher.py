@@ -7,7 +7,6 @@ the new version.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import select
 import signal
@@ -17,6 +16,7 @@ from types import FrameType
 from typing import Final
 
 from garage_lite import __version__
+from garage_lite.core import optional
 from garage_lite.updates.install import Installation
 from garage_lite.updates.plan import StartupAction, UpdateRecord, startup_action
 from garage_lite.updates.program import (
@@ -36,7 +36,6 @@ STEADY_SECONDS: Final = 10.0
 """Time for which the new version must then keep running to count as healthy."""
 STOP_SECONDS_MAX: Final = 20.0
 _FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, RESTART_SIGNAL)
-_PR_SET_PDEATHSIG: Final = 1
 
 
 def launch_new_version(arguments: Sequence[str], environ: Mapping[str, str]) -> int | None:
@@ -213,7 +212,7 @@ def _exec_child(
     """Execute the new version in the child. Its own process group lets the launcher kill all
     descendants. It ends with a killed launcher, or it would keep the node's ports and data."""
     try:
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+        optional.signal_when_parent_ends(signal.SIGKILL)
         os.setpgid(0, 0)
         for number in _FORWARDED:
             signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)

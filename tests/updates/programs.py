@@ -13,7 +13,6 @@ import hashlib
 import http.client
 import os
 import re
-import select
 import shutil
 import signal
 import subprocess
@@ -33,7 +32,7 @@ from garage_lite.updates.program import own_architecture
 from selftest import family, found
 from tests.cluster.processes import ClusterNode
 from tests.e2e.conftest import ConsoleNode
-from tests.process import STOP_SECONDS_MAX, NodeProcess
+from tests.process import STOP_SECONDS_MAX, NodeProcess, has_ended
 from tests.waiting import until
 
 ROOT = Path(__file__).parent.parent.parent
@@ -174,14 +173,11 @@ class ProgramNode(NodeProcess):
 
     def kill(self) -> None:
         """Kill all of the node's processes at once, as a power failure would."""
-        handles = []
-        for process in family(self.process.pid) if self.process else ():
+        processes = family(self.process.pid) if self.process else ()
+        for process in processes:
             with contextlib.suppress(ProcessLookupError):
-                handles.append(os.pidfd_open(process))
                 os.kill(process, signal.SIGKILL)
-        for handle in handles:
-            select.select([handle], [], [], STOP_SECONDS_MAX)  # readable once the process has ended
-            os.close(handle)
+        until(lambda: all(map(has_ended, processes)), STOP_SECONDS_MAX)
         super().kill()
 
     def version(self) -> str:

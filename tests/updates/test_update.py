@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import select
 import shutil
 import signal
 import subprocess
@@ -15,6 +14,7 @@ import pytest
 from garage_lite.updates.plan import UpdateRecord, UpdateStage, decode
 from garage_lite.updates.program import installation_of
 from selftest import family
+from tests.process import has_ended
 from tests.updates.programs import (
     HOLD,
     NEW,
@@ -126,9 +126,9 @@ def test_a_kill_ends_the_new_version_too(node: ProgramNode, release: Path) -> No
     assert node.update(str(release / "new.update")).status == 0
     node.start()
     assert node.running_version() == NEW
-    with open(os.pidfd_open(family(node.process.pid)[-1]), "rb", buffering=0) as new_version:
-        node.process.kill()
-        assert select.select([new_version], [], [], 30)[0], "it keeps running"
+    new_version = family(node.process.pid)[-1]
+    node.process.kill()
+    until(lambda: has_ended(new_version), 30)
     node.kill()
     (node.directory / "garage-lite.update").write_bytes(bytes(512))
     node.start()

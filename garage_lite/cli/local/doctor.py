@@ -17,6 +17,7 @@ from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
+from garage_lite.core import optional
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
@@ -54,7 +55,7 @@ def doctor(context: Context) -> int:
         report = context.values["report"]
         if report is not None and Path(report).exists():
             raise CommandFailed(f"{report} already exists: choose a new file for the report")
-        os.nice(_NICENESS)
+        optional.lower_priority(_NICENESS)
         if not Path(offline_node.metadata_dir).is_dir():
             raise CommandFailed(
                 f"{offline_node.metadata_dir} does not exist: no node has run on it"

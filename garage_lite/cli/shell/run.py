@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import inspect
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
@@ -41,7 +42,7 @@ def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
             from garage_lite.cli.shell.container import enter_volume, find_volume
 
             enter_volume(context, find_volume(str(context.flags.volume)))
-        if asyncio.iscoroutinefunction(function):
+        if inspect.iscoroutinefunction(function):
             return asyncio.run(with_node(function, context)) or 0
         return function(context) or 0
     except (CommandFailed, GarageLiteError) as error:

@@ -16,10 +16,9 @@ Every method blocks, and runs in the scratch database's thread.
 from __future__ import annotations
 
 import contextlib
-import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from blake3 import blake3
 
@@ -38,6 +37,9 @@ from garage_lite.core.table.specs import EMPTY_IS_REMOVED, SPECS, bloom_prefix_o
 from garage_lite.services.backup.contents import is_external
 from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.tables import Row
+
+if TYPE_CHECKING:
+    import sqlite3
 
 _ROWS_PER_STEP: Final = 512
 _NAMED_TABLES: Final = (Table.OBJECT, Table.UPLOAD)

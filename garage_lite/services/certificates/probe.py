@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
+from garage_lite.core import optional
 from garage_lite.core.ports import Entropy
 from garage_lite.services.certificates.diagnosis import Reply
 
@@ -28,7 +29,6 @@ ADDRESSES_MAX: Final = 4
 """The addresses of each family that are tested."""
 FOREIGN_TOKENS_MAX: Final = 128
 _TOKEN_PREFIX: Final = "check-"
-_NO_RECORD: Final = (socket.EAI_NONAME, socket.EAI_NODATA, socket.EAI_ADDRFAMILY)
 _DNS64: Final = ip_network("64:ff9b::/96")
 """Some resolvers make these addresses up for names that have no AAAA record."""
 
@@ -58,7 +58,7 @@ async def _resolve(name: str, family: int) -> list[str] | None:
                 f"{name}.", None, family=family, type=socket.SOCK_STREAM
             )
     except OSError as error:
-        return [] if error.errno in _NO_RECORD else None
+        return [] if error.errno in optional.NO_ADDRESS_ERRORS else None
     addresses = {str(each[4][0]) for each in found}
     return sorted(each for each in addresses if ip_address(each) not in _DNS64)[:ADDRESSES_MAX]
 

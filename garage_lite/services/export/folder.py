@@ -29,6 +29,7 @@ from typing import BinaryIO, Final
 
 from blake3 import blake3
 
+from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
@@ -177,7 +178,7 @@ class Folder:
 
     def _write(self, batch: Sequence[Outcome]) -> None:
         write_all(self._journal, b"".join(manifest.encode(each.record) for each in batch))
-        os.fdatasync(self._journal.fileno())
+        optional.sync_data(self._journal.fileno())
         self._place([each.record for each in batch if each.wanted and each.wanted.file])
 
     def _place(self, records: Sequence[Record]) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 
 from aiohttp import web
 
+from garage_lite.core import optional
 from garage_lite.core.errors import BadContent, CannotListen, ConfigError, HeadersTooLarge
 from garage_lite.core.limits import CONNECTIONS_MAX, KIB
 from garage_lite.core.metrics import RequestMetrics
@@ -213,8 +214,8 @@ async def listen(
                 same.listen(BACKLOG)
                 # Accepted connections inherit the option. It only saves work, and Unix sockets and
                 # some sandboxes do not have it.
-                with suppress(OSError):
-                    same.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
+                limit = {"TCP_NOTSENT_LOWAT": UNSENT_BYTES_MAX}
+                optional.tune_socket(same, socket.IPPROTO_TCP, limit)
         return listener
     except OSError as error:
         raise CannotListen(f"can't listen on {address}: {describe_socket_error(error)}") from error

@@ -19,6 +19,7 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
 from garage_lite.web.s3.service import S3Service
+from tests.sparse_python import TCP_NOTSENT_LOWAT
 from tests.waiting import until_async
 from tests.web.certificates import make_certificate
 from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed
@@ -216,5 +217,5 @@ async def test_the_kernel_queues_little_for_a_client(w: S3World, connect: Connec
     await connect()
     connection: Any = w.server._web_server.connections[0]
     accepted = connection.transport.get_extra_info("socket")
-    limit = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT)
+    limit = accepted.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT)
     assert limit == http_server.UNSENT_BYTES_MAX

@@ -6,16 +6,15 @@ the simulated implementation in the tests sees every call that a disk can lose, 
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import fcntl
 import mmap
 import os
 import stat
-from collections.abc import Callable, Sequence
-from functools import cache
+from collections.abc import Sequence
 from typing import Final
 
+from garage_lite.core import optional
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, OpenMode, VolumeState
 
@@ -23,10 +22,6 @@ PAGE_BYTES: Final = 4 * KIB
 _BUFFERS_MAX: Final = 512
 """Maximum number of buffers passed to one pwritev call. The kernel accepts 1024."""
 _JOURNAL_BUFFER_BYTES: Final = MIB
-_DIRECT: Final[int] = getattr(os, "O_DIRECT", 0)
-_WOULD_BLOCK: Final = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
-_PUNCH_HOLE: Final = 0x02 | 0x01
-"""FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE"""
 _BTRFS_MAGIC: Final = 0x9123683E
 
 _FLAGS: Final = {
@@ -36,31 +31,11 @@ _FLAGS: Final = {
 }
 
 
-@cache
-def _libc() -> ctypes.CDLL:
-    return ctypes.CDLL(None, use_errno=True)
-
-
-def _check(result: int) -> None:
-    """Raise the error of a call into the C library, if it failed."""
-    if result:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-
-
-@cache
-def _fallocate() -> Callable[[int, int, int, int], int]:
-    """Return the C library's fallocate with 64-bit offsets. Python offers it only without flags."""
-    function = getattr(_libc(), "fallocate64", None) or _libc().fallocate
-    function.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
-    return function
-
-
 def _write_all(descriptor: int, offset: int, buffers: Sequence[Buffer]) -> None:
     for start in range(0, len(buffers), _BUFFERS_MAX):
         waiting = [memoryview(b).cast("B") for b in buffers[start : start + _BUFFERS_MAX] if b]
         while waiting:
-            written = os.pwritev(descriptor, waiting, offset)
+            written = optional.write_some(descriptor, offset, waiting)
             if written == 0:
                 raise OSError(errno.EIO, "nothing was written")
             offset += written
@@ -94,26 +69,19 @@ class LocalFile:
         return b"".join(parts)
 
     def read_cached(self, offset: int, length: int) -> bytes | None:
-        buffer = bytearray(length)
-        try:
-            count = os.preadv(self._descriptor, [buffer], offset, os.RWF_NOWAIT)
-        except OSError as error:
-            if error.errno not in _WOULD_BLOCK:
-                raise
-            return None
-        return bytes(buffer) if count == length else None
+        return optional.read_if_cached(self._descriptor, offset, length)
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
         _write_all(self._descriptor, offset, buffers)
 
     def sync(self) -> None:
-        os.fdatasync(self._descriptor)
+        optional.sync_data(self._descriptor)
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)
 
     def punch_hole(self, offset: int, length: int) -> None:
-        _check(_fallocate()(self._descriptor, _PUNCH_HOLE, offset, length))
+        optional.punch_hole(self._descriptor, offset, length)
 
     def map(self, offset: int, length: int) -> memoryview:
         end = min(offset + length, self.size())
@@ -144,7 +112,10 @@ class JournalFile(LocalFile):
         start = offset - offset % PAGE_BYTES
         room = -(-(offset + length - start) // PAGE_BYTES) * PAGE_BYTES
         with mmap.mmap(-1, max(room, PAGE_BYTES)) as pages:
-            count = os.preadv(self._descriptor, [pages], start)
+            count = optional.read_into(self._descriptor, start, pages)
+            if count is None:  # No other call reads into aligned memory.
+                self._disable_direct()
+                return super().read_at(offset, length)
             return pages[offset - start : max(offset - start, min(count, offset - start + length))]
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
@@ -168,7 +139,7 @@ class JournalFile(LocalFile):
 
     def _disable_direct(self) -> None:
         flags = fcntl.fcntl(self._descriptor, fcntl.F_GETFL)
-        fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~_DIRECT)
+        fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~optional.O_DIRECT)
         self._direct = False
 
     def close(self) -> None:
@@ -179,7 +150,7 @@ class JournalFile(LocalFile):
 def _open_journal(path: str) -> JournalFile:
     flags = os.O_RDWR | os.O_DSYNC | os.O_CLOEXEC
     try:
-        return JournalFile(os.open(path, flags | _DIRECT), direct=bool(_DIRECT))
+        return JournalFile(os.open(path, flags | optional.O_DIRECT), bool(optional.O_DIRECT))
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
@@ -222,7 +193,7 @@ class LocalFiles:
     def uncache(self, path: str, offset: int = 0, length: int = 0) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            os.posix_fadvise(descriptor, offset, length, os.POSIX_FADV_DONTNEED)
+            optional.drop_cached_pages(descriptor, offset, length)
         finally:
             os.close(descriptor)
 
@@ -252,15 +223,12 @@ class LocalFiles:
         return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files)
 
     def keeps_partial_extents(self, path: str) -> bool:
-        figures = (ctypes.c_ulong * 64)()  # larger than struct statfs, which begins with the type
-        statfs = getattr(_libc(), "statfs64", None) or _libc().statfs
-        _check(statfs(os.fsencode(path), figures))
-        return bool(figures[0] == _BTRFS_MAGIC)
+        return optional.file_system_type(path) == _BTRFS_MAGIC
 
     def sync_file_system(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            _check(_libc().syncfs(descriptor))
+            optional.sync_file_system(descriptor)
         finally:
             os.close(descriptor)
 

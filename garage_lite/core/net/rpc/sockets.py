@@ -14,6 +14,7 @@ import socket
 from collections.abc import Callable, Collection
 from typing import Final
 
+from garage_lite.core import optional
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import StartupError
 from garage_lite.core.limits import KIB
@@ -26,12 +27,12 @@ CLOSE_ITERATIONS_MAX: Final = 100
 """Maximum loop iterations to wait for that state when a listener closes."""
 _NO_IPV6: Final = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 _UNSENT_BYTES_MAX: Final = 64 * KIB
-_OPTIONS: Final = (
-    ("TCP_KEEPIDLE", 30),
-    ("TCP_KEEPINTVL", 10),
-    ("TCP_KEEPCNT", 6),
-    ("TCP_NOTSENT_LOWAT", _UNSENT_BYTES_MAX),
-)
+_OPTIONS: Final = {
+    "TCP_KEEPIDLE": 30,
+    "TCP_KEEPINTVL": 10,
+    "TCP_KEEPCNT": 6,
+    "TCP_NOTSENT_LOWAT": _UNSENT_BYTES_MAX,
+}
 
 
 def listening_socket(address: Address) -> socket.socket:
@@ -122,11 +123,8 @@ def keep_alive(sock: socket.socket | None) -> None:
     """
     if sock is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return
-    with contextlib.suppress(OSError):
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in _OPTIONS:
-            if hasattr(socket, name):
-                sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    optional.tune_socket(sock, socket.SOL_SOCKET, {"SO_KEEPALIVE": 1})
+    optional.tune_socket(sock, socket.IPPROTO_TCP, _OPTIONS)
 
 
 def describe_socket_error(error: OSError) -> str:
@@ -211,7 +209,7 @@ def multicast_socket(group: str, port: int) -> MulticastSocket:
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        optional.tune_socket(sock, socket.SOL_SOCKET, {"SO_REUSEPORT": 1})
         sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 255)
         sock.bind(("", port))
         sock.setblocking(False)

@@ -15,6 +15,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
+from garage_lite.core import optional
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
 from garage_lite.core.ports import Buffer, OpenMode
@@ -39,7 +40,7 @@ and an unfinished first root."""
 _SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
 _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
 """A missing directory directly below one of these is probably a disk that is not mounted."""
-_UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR})
+_UNREADABLE: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG, errno.EISDIR})
 
 
 def roots_lost(address: str) -> BackupFailed:

@@ -7,22 +7,21 @@ cache, its file has no name, and it ends with the connection. Nothing durable de
 from __future__ import annotations
 
 import contextlib
-import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from garage_lite.core import optional
 from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, KIB
 from garage_lite.services.backup.host import InThread, threads
 from garage_lite.services.backup.repository.backend import BackupFailed
 
+if TYPE_CHECKING:
+    import sqlite3
+
 T = TypeVar("T")
 _BATCH_ROWS: Final = 512
-_DISK_ERRORS: Final = (
-    sqlite3.SQLITE_FULL,
-    sqlite3.SQLITE_IOERR,
-    sqlite3.SQLITE_CANTOPEN,
-    sqlite3.SQLITE_CORRUPT,
-)
+_DISK_ERRORS: Final = ("SQLITE_FULL", "SQLITE_IOERR", "SQLITE_CANTOPEN", "SQLITE_CORRUPT")
+"""An extended result code adds a suffix to one of these names."""
 
 
 class Scratch:
@@ -45,8 +44,8 @@ class Scratch:
         if self._failure is None:
             try:
                 return function(*arguments)
-            except sqlite3.DatabaseError as error:
-                if getattr(error, "sqlite_errorcode", 0) & 0xFF not in _DISK_ERRORS:
+            except self.db.DatabaseError as error:
+                if not getattr(error, "sqlite_errorname", "").startswith(_DISK_ERRORS):
                     raise
                 self._failure = str(error)
         raise BackupFailed(
@@ -69,8 +68,15 @@ class Scratch:
 
 @contextlib.asynccontextmanager
 async def open_scratch() -> AsyncIterator[Scratch]:
+    """Raises BackupFailed if Python lacks SQLite. Lists in memory would exceed a node's budget."""
+    sqlite = optional.sqlite()
+    if sqlite is None:
+        raise BackupFailed(
+            "Backups need Python's sqlite3 module, and this Python was built without it. Install"
+            " libsqlite3-dev and build it again, or use another Python."
+        )
     async with threads(1) as (run, stack):
-        db = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+        db = sqlite.connect("", isolation_level=None, check_same_thread=False)
         stack.callback(db.close)
         db.execute("PRAGMA journal_mode = OFF")
         db.execute(f"PRAGMA cache_size = -{BACKUP_SCRATCH_BYTES // KIB}")

@@ -32,6 +32,7 @@ from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, Wi
 from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.system import SystemEntropy
+from tests.sparse_python import TCP_NOTSENT_LOWAT
 from tests.waiting import until_async
 
 SECRET = b"s" * 32
@@ -263,7 +264,7 @@ async def test_the_system_holds_little_that_it_can_not_send_yet() -> None:
         link = (await server.dial()).link
         assert link._transport is not None
         sock = link._transport.get_extra_info("socket")
-        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == 64 * KIB
+        assert sock.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT) == 64 * KIB
         link.close()
 
 
