@@ -2,37 +2,51 @@
 """Run a node, or test the tree, from a fresh checkout.
 
     python3 packaging/bootstrap.py run
-    python3 packaging/bootstrap.py test [--long [PART,...]] [arguments for pytest]
+    python3 packaging/bootstrap.py test [--long [PART,...] [--selection]] [arguments for pytest]
 
 `run` calls `garage-lite quick-start`, which runs a node on loopback in the foreground. `test`
 runs the standard tier of the tests, or with `--long` the long tier; see `testrun.py`. Both first
 install what they need (see `environment.py`), so this script imports only the standard library.
+Python 3.6 can still parse it, and is then told which version is needed.
 """
-
-from __future__ import annotations
 
 import argparse
 import os
 import sys
-from typing import NoReturn
 
-import environment
+PYTHON_MIN = (3, 11)
 
 
 def main() -> None:
-    verb, long_parts, pytest_arguments = parse_arguments(sys.argv[1:])
-    if verb == "run":
+    refusal = unsupported(sys.platform, sys.version_info[:2])
+    if refusal:
+        sys.exit(refusal)
+    arguments, pytest_arguments = parse_arguments(sys.argv[1:])
+    if arguments.verb == "run":
         quick_start()
     import testrun  # imports from tests/, which `run` must work without
 
-    sys.exit(testrun.run(long_parts, pytest_arguments))
+    sys.exit(testrun.run(arguments.long, pytest_arguments, selection=arguments.selection))
 
 
-def parse_arguments(words: list[str]) -> tuple[str, list[str], list[str]]:
-    """The verb, the chosen parts of the long tier, and the arguments for pytest."""
+def unsupported(platform: str, version: "tuple[int, int]") -> str:
+    """Why this system or Python can't run a node, or "" if it can."""
+    if platform != "linux":
+        return (
+            "Garage Lite runs only on Linux, so use its container on this system:"
+            " see garage_lite/web/manual/container.md."
+        )
+    if version < PYTHON_MIN:
+        needed, found = (".".join(map(str, each)) for each in (PYTHON_MIN, version))
+        return f"Garage Lite needs Python {needed} or newer, but {sys.executable} is {found}."
+    return ""
+
+
+def parse_arguments(words: "list[str]") -> "tuple[argparse.Namespace, list[str]]":
+    """This script's own arguments, and those for pytest."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     verbs = parser.add_subparsers(dest="verb", required=True)
-    verbs.add_parser("run", help="start a node").set_defaults(long=[])
+    verbs.add_parser("run", help="start a node")
     test = verbs.add_parser(
         "test",
         help="check format, lint and types, and run the standard tier of the tests",
@@ -48,13 +62,20 @@ def parse_arguments(words: list[str]) -> tuple[str, list[str], list[str]]:
         metavar="PART,...",
         help="run the long tier instead, or only these parts of it (see architecture.md)",
     )
+    test.add_argument(
+        "--selection",
+        action="store_true",
+        help="with --long: run only the tests that CI runs for every change",
+    )
     arguments, rest = parser.parse_known_args(words)
     if rest and arguments.verb == "run":
         parser.error(f"unknown arguments: {' '.join(rest)}")
-    return arguments.verb, arguments.long, rest
+    if arguments.verb == "test" and arguments.selection and not arguments.long:
+        parser.error("--selection needs --long")
+    return arguments, rest
 
 
-def _long_parts(names: str) -> list[str]:
+def _long_parts(names: str) -> "list[str]":
     import testrun
 
     try:
@@ -63,11 +84,12 @@ def _long_parts(names: str) -> list[str]:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def quick_start() -> NoReturn:
-    """Install the program, and replace this process with it."""
+def quick_start() -> None:
+    """Install the program into the checkout, and replace this process with it."""
+    import environment
+
     program = str(environment.ensure_venv().with_name("garage-lite"))
-    environment.ensure_commands({"curl": "curl"})  # for the example; the node needs none
-    os.execv(program, [str(program), "quick-start"])
+    os.execv(program, [program, "quick-start"])
 
 
 if __name__ == "__main__":

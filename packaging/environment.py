@@ -1,6 +1,7 @@
 """Installs Debian packages and virtual environments.
 
 It imports only the standard library, so it runs on a Debian 12 that has neither pip nor venv yet.
+Only root gets Debian packages installed: nothing here calls sudo.
 """
 
 from __future__ import annotations
@@ -26,7 +27,9 @@ APPLICATIONS = {
 }
 """Virtual environments for the applications that the tests run, and their lock files."""
 MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
-PYTHON_MIN = (3, 11)
+NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
+CONDA_PACKAGES = {MINIO_CLIENT: "minio-client", NEWEST_PYTHON: "python=3.14"}
+"""Programs that Debian 12 lacks, and the package of each on conda-forge."""
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 _REPLACE_ARGUMENT = """\
@@ -66,28 +69,26 @@ def say(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
 
 
-def _as_root(command: Sequence[str]) -> list[str] | None:
-    """The command, with sudo if needed. None if becoming root would need a password."""
-    if os.geteuid() == 0:
-        return list(command)
-    sudo = shutil.which("sudo")
-    if sudo and subprocess.run([sudo, "-n", "true"], capture_output=True).returncode == 0:
-        return [sudo, "-n", "env", "DEBIAN_FRONTEND=noninteractive", *command]
-    return None
+def is_ci() -> bool:
+    """Whether this runs in CI, where a missing program is an error and not a reason to skip."""
+    return os.environ.get("CI", "").lower() not in ("", "0", "false")
+
+
+def _succeeds(command: Sequence[str | Path]) -> bool:
+    """Run a command with its output on stderr."""
+    return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=sys.stderr).returncode == 0
 
 
 def install_packages(packages: Iterable[str]) -> bool:
     """Install Debian packages without enabling or starting their services.
 
-    Returns False if this machine has no apt or this user cannot become root. Exits if apt fails.
+    Returns False if this user is not root, this machine has no apt, or apt refuses one of them.
+    In the last case, apt has printed the reason and the others are installed.
     """
     wanted = sorted(set(packages))
     if not wanted:
         return True
-    # A new machine may be busy with its own updates.
-    options = ("-y", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=600")
-    install = _as_root(["apt-get", "-qq", "install", *options, *wanted])
-    if not shutil.which("apt-get") or install is None:
+    if os.geteuid() != 0 or not shutil.which("apt-get"):
         return False
     say(f"installing {' '.join(wanted)}")
     _update_package_lists()
@@ -96,8 +97,14 @@ def install_packages(packages: Iterable[str]) -> bool:
     (ROOT / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as wrappers:
         write_service_wrappers(Path(wrappers))
-        run([*install, "-o", f"DPkg::Path={wrappers}:{SYSTEM_PATH}"])
-    return True
+        install = ["apt-get", "-qq", "install", "-y", "--no-install-recommends"]
+        # A new machine may be busy with its own updates.
+        install += ["-o", "DPkg::Lock::Timeout=600", "-o", f"DPkg::Path={wrappers}:{SYSTEM_PATH}"]
+        if _succeeds([*install, *wanted]):
+            return True
+        # apt installs nothing if it does not know one of the names.
+        failed = [name for name in wanted if len(wanted) == 1 or not _succeeds([*install, name])]
+    return not failed
 
 
 def write_service_wrappers(directory: Path) -> None:
@@ -111,7 +118,8 @@ def write_service_wrappers(directory: Path) -> None:
 def _update_package_lists() -> None:
     """Run `apt-get update`, at most once per process because it is slow."""
     os.environ["DEBIAN_FRONTEND"] = "noninteractive"
-    run(_as_root(["apt-get", "-qq", "update"]) or [])
+    if not _succeeds(["apt-get", "-qq", "update"]):
+        say("apt-get update failed, so the package lists may be out of date")
 
 
 def ensure_commands(packages: Mapping[str, str]) -> list[str]:
@@ -120,15 +128,15 @@ def ensure_commands(packages: Mapping[str, str]) -> list[str]:
     Returns the commands that are still missing because packages cannot be installed here.
     """
     absent = [command for command in packages if not shutil.which(command)]
-    if install_packages(packages[command] for command in absent):
-        return [command for command in absent if not shutil.which(command)]
-    return absent
+    install_packages(packages[command] for command in absent)
+    return [command for command in absent if not shutil.which(command)]
 
 
 def ensure_libraries(packages: Iterable[str]) -> list[str]:
     """Install the Debian packages that are absent; returns those that can't be installed here."""
     absent = [package for package in packages if not _installed(package)]
-    return [] if install_packages(absent) else absent
+    install_packages(absent)
+    return [package for package in absent if not _installed(package)]
 
 
 def _installed(package: str) -> bool:
@@ -148,8 +156,6 @@ def _fingerprint() -> str:
 
 def ensure_venv(*, for_tests: bool = False) -> Path:
     """Install the tree and its locked packages into `.venv` if needed. Returns its interpreter."""
-    if sys.version_info < PYTHON_MIN:
-        raise SystemExit(f"Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer is needed")
     python = VENV / "bin" / "python"
     name = "test" if for_tests else "run"
     fingerprint = _fingerprint()
@@ -157,6 +163,8 @@ def ensure_venv(*, for_tests: bool = False) -> Path:
     stamps = (VENV / f"installed-{name}", VENV / "installed-test")
     if python.exists() and any(s.exists() and s.read_text() == fingerprint for s in stamps):
         return python
+    for stamp in stamps:  # an interrupted installation must not look complete
+        stamp.unlink(missing_ok=True)
     _ensure_pip(VENV)
     say("installing Python packages")
     _pip_install(VENV, "--require-hashes", "-r", LOCK / "editable.txt", "-r", LOCK / f"{name}.txt")
@@ -174,16 +182,20 @@ def ensure_applications() -> None:
         ensure_listed(directory, listing)
 
 
-def ensure_minio_client() -> None:
-    """Install `mc` from conda-forge, because Debian 12 lacks it. This needs micromamba."""
-    if MINIO_CLIENT.exists():
-        return
+def ensure_from_conda(program: Path) -> bool:
+    """Install one of CONDA_PACKAGES into the checkout. Returns False without micromamba."""
+    package, prefix = CONDA_PACKAGES[program], program.parents[1]
+    stamp = prefix / "installed"
+    if stamp.exists() and stamp.read_text() == package:
+        return True
     if not shutil.which("micromamba"):
-        say("without micromamba, MinIO's client is not installed and its test is skipped")
-        return
-    say("installing MinIO's client")
+        return False
+    say(f"installing {package} from conda-forge")
+    shutil.rmtree(prefix, ignore_errors=True)
     options = ("--yes", "--quiet", "--override-channels", "--channel=conda-forge")
-    run(["micromamba", "create", *options, "--prefix", MINIO_CLIENT.parents[1], "minio-client"])
+    run(["micromamba", "create", *options, "--prefix", prefix, package])
+    stamp.write_text(package)
+    return True
 
 
 def ensure_listed(directory: Path, listing: Path) -> None:
@@ -205,20 +217,49 @@ def _pip_install(directory: Path, *arguments: str | Path) -> None:
 
 
 def _ensure_pip(directory: Path) -> None:
-    """Create a virtual environment in `directory`, unless it already has a working one."""
-    if _works(directory / "bin" / "python"):
+    """Create a virtual environment in `directory`, unless it has a working one of this Python."""
+    python = directory / "bin" / "python"
+    if _works(python):
         return
-    missing = importlib.util.find_spec("ensurepip") is None
-    if missing and not install_packages(["python3-venv"]):
-        raise SystemExit(
-            "this Python can't make virtual environments; run as root: apt-get install python3-venv"
-        )
     say(f"making {directory.name}")
     shutil.rmtree(directory, ignore_errors=True)
-    run([sys.executable, "-m", "venv", directory])
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise SystemExit(f"can't create {directory}: {error.strerror}") from None
+    if importlib.util.find_spec("ensurepip"):
+        run([sys.executable, "-m", "venv", directory])
+        return
+    run([sys.executable, "-m", "venv", "--without-pip", directory])
+    with tempfile.TemporaryDirectory() as scratch:
+        wheel = _download_debian_pip(Path(scratch))
+        run([python, wheel / "pip", "install", "-q", "--no-index", "--no-cache-dir", wheel])
+
+
+def _download_debian_pip(scratch: Path) -> Path:
+    """Return pip's wheel, which Debian's Python lacks without python3-venv. This needs no root.
+
+    apt checks the download as usual, but keeps its package lists in `scratch`.
+    """
+    say("this Python has no pip, so downloading Debian's python3-pip-whl without installing it")
+    (scratch / "partial").mkdir()
+    settings = (f"Dir::State::Lists={scratch}", f"Dir::Cache={scratch}", "APT::Sandbox::User=root")
+    apt = ["apt-get", "-qq", *(f"-o{setting}" for setting in settings)]
+    try:
+        run([*apt, "update"], cwd=scratch)
+        run([*apt, "download", "python3-pip-whl"], cwd=scratch)
+    except (SystemExit, FileNotFoundError) as error:
+        raise SystemExit(
+            f"{error}\nThis Python can't make virtual environments."
+            " Install its venv package (on Debian: python3-venv), and run this command again."
+        ) from None
+    run(["dpkg-deb", "--extract", *scratch.glob("*.deb"), scratch / "package"])
+    (wheel,) = scratch.glob("package/usr/share/python-wheels/pip-*.whl")
+    return wheel
 
 
 def _works(python: Path) -> bool:
     if not python.exists():
         return False
-    return subprocess.run([python, "-m", "pip", "--version"], capture_output=True).returncode == 0
+    command = [str(python), "-c", "import pip, sys; print(sys.version)"]
+    return subprocess.run(command, capture_output=True, text=True).stdout == f"{sys.version}\n"

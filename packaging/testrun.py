@@ -9,20 +9,19 @@ from __future__ import annotations
 
 import contextlib
 import csv
-import hashlib
 import os
 import shlex
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
 import environment
+import javascript
 from builders import freezing, packages
 from environment import ROOT, VENV
 
@@ -39,6 +38,8 @@ class Requirements(NamedTuple):
     """Whether the tests need the applications from PyPI (`environment.APPLICATIONS`)."""
     node_modules: bool = False
     """Whether the tests need the npm packages: the JavaScript SDK, or axe-core for the browser."""
+    from_conda: tuple[Path, ...] = ()
+    """Programs from `environment.CONDA_PACKAGES`."""
 
 
 COMMON_COMMANDS: Final = {
@@ -48,11 +49,14 @@ COMMON_COMMANDS: Final = {
     "mkfs.ext4": "e2fsprogs",
     "openssl": "openssl",
 }
-_BROWSER: Final = {"chromium": "chromium", "node": "nodejs", "npm": "npm"}
+_NODE: Final = {"node": "nodejs", "npm": "npm"}
+_BROWSER: Final = {**_NODE, "chromium": "chromium"}
 _ROUTER: Final = {"miniupnpd": "miniupnpd-nftables", "nft": "nftables"}
 
 REQUIREMENTS: Final = {
-    tiers.STANDARD: Requirements({**_BROWSER, "rclone": "rclone"}, node_modules=True),
+    tiers.STANDARD: Requirements(
+        {**_BROWSER, "rclone": "rclone", "systemctl": "systemd"}, node_modules=True
+    ),
     tiers.SMALL_BOARD: Requirements({}),
     "mutants": Requirements({}),
     "simulator": Requirements({}),
@@ -85,8 +89,7 @@ REQUIREMENTS: Final = {
             "fusermount3": "fuse3",
             "gpg": "gnupg",
             "nginx": "nginx",
-            "node": "nodejs",
-            "npm": "npm",
+            **_NODE,
             "rclone": "rclone",
             "restic": "restic",
             "ruby": "ruby",
@@ -98,10 +101,12 @@ REQUIREMENTS: Final = {
         libraries=("python3-boto3", "ruby-aws-sdk-s3"),
         applications=True,
         node_modules=True,
+        from_conda=(environment.MINIO_CLIENT,),
     ),
     # The builders install their own tools.
     "packages": Requirements(
-        {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk", "umoci": "umoci"}
+        {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk", "umoci": "umoci"},
+        from_conda=(environment.NEWEST_PYTHON,),
     ),
     "slow": Requirements(
         {
@@ -111,6 +116,8 @@ REQUIREMENTS: Final = {
     ),
 }
 """What each tier or part needs in addition to COMMON_COMMANDS."""
+
+PROGRAMS: Final = frozenset(COMMON_COMMANDS).union(*(r.commands for r in REQUIREMENTS.values()))
 
 BACKGROUND_TIMEOUT_SECONDS: Final = 3600
 """Per test. A test at the lowest priority may get almost no processor time for many minutes."""
@@ -124,23 +131,26 @@ LONG_RUNS: Final = ("beside-build", "foreground", "background")
 _stage_lines: list[str] = []
 
 
-def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
+def run(
+    long_parts: Sequence[str], pytest_arguments: Sequence[str], *, selection: bool = False
+) -> int:
     """Run these parts of the long tier, or the standard tier if there are none.
 
-    Returns the exit status. If both tiers pass, their output ends with pytest's closing line.
+    With `selection`, only the parts' tests in `tiers.SELECTION` run. Returns the exit status. If
+    both tiers pass, their output ends with pytest's closing line.
     """
     # With this set, each of the hundreds of processes that the tests start would compile the
     # whole package again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    # An ordinary user's PATH lacks mkfs.ext4 and other tools that need no root for an image file.
+    os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{environment.SYSTEM_PATH}"
     with _stage("Python environment"):
         environment.ensure_venv(for_tests=True)
     if tiers.SMALL_BOARD in long_parts:
         return _run_small_board(pytest_arguments)
     if long_parts:
-        return _run_long_tier(long_parts, pytest_arguments)
-    with _checking_source():
-        _install(named_tiers(pytest_arguments) or [tiers.STANDARD])
-    return _start(_pytest(*pytest_arguments or [_times_option(tiers.STANDARD)])).wait()
+        return _run_long_tier(long_parts, pytest_arguments, selection=selection)
+    return _run_standard_tier(pytest_arguments)
 
 
 def parse_long_parts(names: str) -> list[str]:
@@ -179,53 +189,49 @@ def _stage(name: str) -> Iterator[None]:
         environment.say(_stage_lines[-1])
 
 
-@contextlib.contextmanager
-def _checking_source() -> Iterator[None]:
-    """Check format and lint, and then the types while the body runs. Exits on failure."""
-    with _stage("format and lint"):
-        environment.run([VENV / "bin" / "ruff", "format", "--check", "."])
-        environment.run([VENV / "bin" / "ruff", "check", "."])
+def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
+    """Exits if a check of the source fails, and otherwise returns pytest's status."""
     with _running([str(VENV / "bin" / "mypy")]) as finish:
-        yield
+        _install(named_tiers(pytest_arguments) or [tiers.STANDARD], _NODE)
+        with _stage("format and lint"):
+            environment.run([VENV / "bin" / "ruff", "format", "--check", "."])
+            environment.run([VENV / "bin" / "ruff", "check", "."])
+            javascript.check()
         with _stage("waiting for mypy"):
             status, output = finish()
             environment.say(output.rstrip())
     if status:
         raise SystemExit(f"failed with status {status}: mypy")
+    return _start(_pytest(*pytest_arguments or [_times_option(tiers.STANDARD)])).wait()
 
 
 @_stage("programs for the tests")
-def _install(names: Iterable[str]) -> None:
-    """Install what these tiers or parts need, as far as this user can."""
+def _install(names: Iterable[str], more: Mapping[str, str] | None = None) -> None:
+    """Install what these tiers or parts need and `more` commands, as far as this user can."""
     needs = [REQUIREMENTS[name] for name in names]
-    commands = dict(COMMON_COMMANDS)
+    commands = {**COMMON_COMMANDS, **(more or {})}
     for each in needs:
         commands |= each.commands
-    absent = environment.ensure_commands(commands)
+    absent = [commands[command] for command in environment.ensure_commands(commands)]
     absent += environment.ensure_libraries(name for each in needs for name in each.libraries)
     if absent:
-        environment.say(f"missing, and this user cannot install them: {', '.join(absent)}")
+        _report_missing(f"as root, `apt-get install {' '.join(sorted(set(absent)))}` adds them")
     if any(each.applications for each in needs):
         environment.ensure_applications()
-        environment.ensure_minio_client()
-    if any(each.node_modules for each in needs) and shutil.which("npm"):
-        _ensure_node_modules()
+    for program in (program for each in needs for program in each.from_conda):
+        if not environment.ensure_from_conda(program):
+            _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")
+    if any(each.node_modules for each in needs) and javascript.has_node():
+        javascript.ensure_modules(ROOT / "tests" / "clients" / "node")
 
 
-def _ensure_node_modules() -> None:
-    directory = ROOT / "tests" / "clients" / "node"
-    files = (directory / "package.json", directory / "package-lock.json")
-    fingerprint = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
-    stamp = directory / "node_modules" / ".installed"
-    if stamp.exists() and stamp.read_text() == fingerprint:
-        return
-    environment.say("installing npm packages")
-    environment.run(["npm", "ci", "--no-audit", "--no-fund", "--loglevel=error"], cwd=directory)
-    stamp.write_text(fingerprint)
+def _report_missing(remedy: str) -> None:
+    outcome = "fail, because this is CI" if environment.is_ci() else "be skipped"
+    environment.say(f"Some programs are missing, so their tests will {outcome}: {remedy}.")
 
 
 def long_tier_commands(
-    parts: Sequence[str], pytest_arguments: Sequence[str]
+    parts: Sequence[str], pytest_arguments: Sequence[str], *, selection: bool = False
 ) -> dict[str, list[str]]:
     """The pytest commands that together run these parts, by their names in LONG_RUNS.
 
@@ -237,7 +243,8 @@ def long_tier_commands(
     others = [part for part in parts if part not in cpu_bound]
 
     def command(run: str, chosen: Sequence[str], *arguments: str) -> list[str]:
-        return _pytest(f"--tier={','.join(chosen)}", _times_option(run), *arguments)
+        options = (f"--tier={','.join(chosen)}", *["--selection"] * selection, _times_option(run))
+        return _pytest(*options, *arguments)
 
     if pytest_arguments or not cpu_bound or not others:
         return {"foreground": command("foreground", parts, *pytest_arguments)}
@@ -252,12 +259,14 @@ def long_tier_commands(
     return {**commands, "foreground": command("foreground", others, *by_file)}
 
 
-def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
+def _run_long_tier(
+    parts: Sequence[str], pytest_arguments: Sequence[str], *, selection: bool = False
+) -> int:
     """Run all of these parts, even if one fails.
 
     The times and the failures come last, because a CI service may keep only the end of the output.
     """
-    commands = long_tier_commands(parts, pytest_arguments)
+    commands = long_tier_commands(parts, pytest_arguments, selection=selection)
     for run in LONG_RUNS:
         (TIMES / f"{run}.tsv").unlink(missing_ok=True)
     failed, closing_line = [], ""

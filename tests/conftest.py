@@ -4,7 +4,7 @@
 selects tiers or parts in both cases. tests/tiers.py has the rules.
 
 The default Hypothesis profile draws the same examples on every run, so that a failure in CI can be
-reproduced. HYPOTHESIS_PROFILE=deep draws many more, and different ones each time.
+reproduced. SEED_OFFSET draws others (tests/seeds.py), and HYPOTHESIS_PROFILE=deep many more.
 """
 
 from __future__ import annotations
@@ -17,11 +17,15 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+import testrun
 from tests import process, tiers, timing
+from tests.requirements import require_programs
+from tests.seeds import SEED_OFFSET
 
 settings.register_profile(
     "ci",
-    derandomize=True,
+    derandomize=not SEED_OFFSET,
+    print_blob=True,
     deadline=None,
     max_examples=60,
     database=None,
@@ -54,6 +58,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--tier",
         metavar="NAMES",
         help=f"comma-separated: long, all, {', '.join(tiers.RULES)}",
+    )
+    parser.addoption(
+        "--selection", action="store_true", help="run only the tests in tiers.SELECTION"
     )
     parser.addoption(
         "--force-timeout",
@@ -106,16 +113,31 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not collection_path.match("test_*.py"):
         return None
     file = collection_path.relative_to(tiers.ROOT).as_posix()
+    if config.getoption("selection") and not tiers.selection_in(file):
+        return True
     return _tiers_in_file(file).isdisjoint(_selected_tiers(config)) or None
 
 
 def pytest_report_header(config: pytest.Config) -> str:
-    return f"tiers: {', '.join(_selected_tiers(config))}"
+    return f"tiers: {', '.join(_selected_tiers(config))}; SEED_OFFSET={SEED_OFFSET}"
+
+
+def _keep_selection(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect what is not in tiers.SELECTION. An entry that names no test is an error."""
+    matches = {item: tiers.selection_of(item.nodeid) for item in items}
+    files = {item.nodeid.partition("::")[0] for item in items}
+    expected = {entry for file in files for entry in tiers.selection_in(file)}
+    if stale := expected.difference(*matches.values()):
+        raise pytest.UsageError(f"renamed or removed: update tests/tiers.py: {sorted(stale)}")
+    config.hook.pytest_deselected(items=[item for item in items if not matches[item]])
+    items[:] = [item for item in items if matches[item]]
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
     """Keep the tests of the selected tiers, in the order of the parts."""
+    if config.getoption("selection"):
+        _keep_selection(config, items)
     selected = _selected_tiers(config)
     by_tier: dict[str, list[pytest.Item]] = {name: [] for name in tiers.RULES}
     for item in items:
@@ -127,6 +149,20 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         for item in items:
             item.add_marker(pytest.mark.timeout(seconds), append=False)
     return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call():
+    """Treat a test that starts a missing program as if it had called `require_programs`."""
+    try:
+        return (yield)
+    except FileNotFoundError as error:
+        if error.filename in testrun.PROGRAMS:
+            require_programs(error.filename)
+        raise
+
+
+pytest_runtest_setup = pytest_runtest_call
 
 
 def pytest_collection_finish() -> None:

@@ -1,4 +1,4 @@
-"""Every test belongs to exactly one tier or part, and CI runs all of them."""
+"""Every test belongs to exactly one tier or part, `--long` runs all of them, and CI a selection."""
 
 import os
 import shutil
@@ -68,9 +68,12 @@ def test_named_tests_get_the_requirements_of_their_parts():
 def small_suite(tmp_path):
     """A suite with the real conftest.py and one test in each tier and part."""
     (tmp_path / "tests").mkdir()
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
-    for name in ("__init__.py", "conftest.py", "process.py", "tiers.py", "timing.py", "waiting.py"):
-        shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
+    (tmp_path / "pytest.ini").write_text(
+        f"[pytest]\ntestpaths = tests\npythonpath = {ROOT / 'packaging'}\n"
+    )
+    for file in (ROOT / "tests").glob("*.py"):
+        if not file.name.startswith("test_"):
+            shutil.copy(file, tmp_path / "tests")
     cases = (f'pytest.param("{name}", marks=pytest.mark.tier("{name}"))' for name in tiers.RULES)
     (tmp_path / "tests" / "test_all.py").write_text(
         f"import pytest\n@pytest.mark.parametrize('tier', [{', '.join(cases)}])\n"
@@ -84,15 +87,17 @@ def tiers_that_ran(suite, *arguments):
     return sorted(line.partition("[")[2][:-1] for line in lines if line.startswith("PASSED"))
 
 
+@pytest.mark.tier("slow")
 def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
     ran = tiers_that_ran(small_suite, "-n1")
     assert ran == ["standard"]
-    _, parts, arguments = bootstrap.parse_arguments(["test", "--long"])
-    for command in testrun.long_tier_commands(parts, arguments).values():
+    own, arguments = bootstrap.parse_arguments(["test", "--long"])
+    for command in testrun.long_tier_commands(own.long, arguments).values():
         ran += tiers_that_ran(small_suite, *command[command.index("auto") + 1 :], "-n1")
     assert sorted(ran) == sorted(set(tiers.RULES) - {tiers.SMALL_BOARD})
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("name", ['"typo"', '"sl" + "ow"'])
 def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
     (small_suite / "tests" / "test_lost.py").write_text(
@@ -103,6 +108,7 @@ def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
     assert "test_lost: write one pytest.mark.tier" in refusal.value.output
 
 
+@pytest.mark.tier("slow")
 def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatch, capfd):
     (small_suite / "tests" / "cluster").mkdir()
     (small_suite / "tests" / "cluster" / "test_fails.py").write_text(
@@ -120,6 +126,7 @@ def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatc
     assert verdict == "FAILED: pytest (foreground, status 1)"
 
 
+@pytest.mark.tier("slow")
 def test_the_small_board_runs_only_when_named(small_suite):
     (small_suite / "tests" / "board").mkdir()
     (small_suite / "tests" / "board" / "test_it.py").write_text("def test_minutes(): pass\n")
@@ -141,6 +148,7 @@ def test_the_small_board_builds_a_program_unless_one_is_named(named, monkeypatch
     assert os.environ["TESTED_PROGRAM"].endswith("/given" if named else "-amd64")
 
 
+@pytest.mark.tier("slow")
 def test_a_named_file_runs_completely(small_suite):
     assert tiers_that_ran(small_suite, "tests/test_all.py", "-n1") == sorted(tiers.RULES)
 
@@ -155,7 +163,63 @@ def test_a_named_file_runs_completely(small_suite):
     ],
 )
 def test_arguments_of_the_test_command(words, parts, arguments):
-    assert bootstrap.parse_arguments(["test", *words.split()]) == ("test", parts, arguments)
+    own, rest = bootstrap.parse_arguments(["test", *words.split()])
+    assert (own.verb, own.long, rest) == ("test", parts, arguments)
+
+
+def test_the_selection_is_an_option_of_the_long_tier():
+    own, _ = bootstrap.parse_arguments(["test", "--long", "--selection"])
+    commands = testrun.long_tier_commands(own.long, [], selection=own.selection)
+    assert all("--selection" in command for command in commands.values())
+    with pytest.raises(SystemExit):
+        bootstrap.parse_arguments(["test", "--selection"])
+
+
+def test_the_selection_has_tests_of_every_part():
+    files = [entry.partition("::")[0] for entry in tiers.SELECTION]
+    assert [file for file in files if not (ROOT / file).exists()] == []
+    assert set(map(tiers.tier_of, files)) >= set(tiers.LONG_PARTS)
+
+
+@pytest.mark.parametrize("part", ["mutants", "packages"])
+def test_the_selection_has_these_parts_whole(part):
+    assert set(tiers.RULES[part]) <= set(tiers.SELECTION)
+
+
+def test_the_selection_has_the_pinned_releases():
+    assert "tests/release" in tiers.SELECTION
+
+
+@pytest.mark.tier("slow")
+def test_only_the_selection_runs_and_a_stale_entry_is_refused(small_suite):
+    def select(*entries):
+        with (small_suite / "tests" / "tiers.py").open("a") as file:
+            file.write(f"SELECTION = {entries!r}\n")
+        return tiers_that_ran(small_suite, "--tier=long", "--selection", "-n1")
+
+    assert select("tests/test_all.py::test_in") == sorted(tiers.LONG_PARTS)
+    assert select("tests/test_all.py::test_in[slow]") == ["slow"]
+    with pytest.raises(subprocess.CalledProcessError) as refusal:
+        select("tests/test_all.py::test_in", "tests/test_all.py::test_i")
+    assert "update tests/tiers.py: ['tests/test_all.py::test_i']" in refusal.value.output
+
+
+@pytest.mark.tier("slow")
+@pytest.mark.parametrize(("ci", "outcome"), [("", "2 skipped"), ("true", "2 failed, 1 error")])
+def test_a_missing_program_skips_a_test_except_in_ci(small_suite, ci, outcome):
+    (small_suite / "tests" / "test_all.py").write_text(
+        "import subprocess, pytest\nfrom tests.requirements import require_programs\n"
+        "@pytest.fixture\ndef key(): subprocess.run(['openssl'])\n"
+        "def test_by_a_fixture(key): pass\n"
+        "def test_by_name(): require_programs('openssl')\n"
+        "def test_of_an_unknown_program(): subprocess.run(['misspelled'])\n"
+    )
+    settings = os.environ | {"CI": ci, "PATH": "/nonexistent"}
+    done = subprocess.run(
+        [*PYTEST, "-rs"], cwd=small_suite, env=settings, capture_output=True, text=True
+    )
+    assert outcome in done.stdout.splitlines()[-1] and "not installed: openssl" in done.stdout
+    assert "No such file or directory: 'misspelled'" in done.stdout
 
 
 @pytest.mark.parametrize("part", ["typo", "standard", "slow,small-board"])
@@ -175,24 +239,26 @@ def test_the_long_tier_runs_everything_and_fails_if_anything_does(failing, monke
             raise SystemExit("failed")
 
     commands = {run: command(run) for run in testrun.LONG_RUNS}
-    monkeypatch.setattr(testrun, "long_tier_commands", lambda *_: commands)
+    monkeypatch.setattr(testrun, "long_tier_commands", lambda *_, selection: commands)
     monkeypatch.setattr(testrun, "_check_packages", check_packages)
     monkeypatch.setattr(testrun, "_install", lambda _: None)
     assert testrun._run_long_tier(tiers.LONG_PARTS, []) == (1 if failing else 0)
     assert capfd.readouterr().out.split() == ["packages", *testrun.LONG_RUNS]
 
 
-@pytest.mark.parametrize("failing", [None, "ruff", "mypy", "pytest"])
+@pytest.mark.parametrize("failing", [None, "ruff", "javascript", "mypy", "pytest"])
 def test_the_standard_tier_fails_if_any_check_does(failing, tmp_path, monkeypatch, capfd):
     (tmp_path / "bin").mkdir()
-    for tool in ("ruff", "mypy", "pytest"):
+    for tool in ("ruff", "javascript", "mypy", "pytest"):
         (tmp_path / "bin" / tool).write_text(f"#!/bin/sh\necho {tool}; exit {int(tool == failing)}")
         (tmp_path / "bin" / tool).chmod(0o755)
     monkeypatch.setattr(testrun, "VENV", tmp_path)
     monkeypatch.setattr(testrun.environment, "ensure_venv", lambda for_tests: None)
-    monkeypatch.setattr(testrun, "_install", lambda _: None)
+    monkeypatch.setattr(testrun, "_install", lambda *_: None)
+    javascript = [tmp_path / "bin" / "javascript"]
+    monkeypatch.setattr(testrun.javascript, "check", lambda: testrun.environment.run(javascript))
     monkeypatch.setattr(os, "environ", dict(os.environ))
-    if failing in ("ruff", "mypy"):
+    if failing in ("ruff", "javascript", "mypy"):
         with pytest.raises(SystemExit, match=failing):
             testrun.run([], [])
         assert failing in capfd.readouterr().err.splitlines()
@@ -202,14 +268,15 @@ def test_the_standard_tier_fails_if_any_check_does(failing, tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize("status", [0, 1])
-def test_ci_runs_the_standard_tier_and_then_the_long_tier(status):
-    fake_python = f'python3() {{ echo "$*"; return {status}; }}; . "$0"'
+def test_ci_runs_the_standard_tier_and_then_the_selection(status):
+    fake_python = f'python3() {{ echo "CI=$CI $*"; return {status}; }}; . "$0"'
     done = subprocess.run(
         ["bash", "-c", fake_python, ROOT / ".ci" / "run"],
         env={"PATH": os.environ["PATH"]},
         capture_output=True,
         text=True,
     )
-    expected = ["packaging/bootstrap.py test", "packaging/bootstrap.py test --long"]
+    command = "CI=true packaging/bootstrap.py test"
+    expected = [command, f"{command} --long --selection"]
     assert done.stdout.splitlines() == (expected[:1] if status else expected)
     assert done.returncode == status

@@ -4,9 +4,11 @@ RULES assigns folders and files, and the most specific rule decides. A file that
 standard, so a new file belongs to the tier of its folder. A single test, or one parametrized case,
 overrides the tier of its file with a marker: `pytest.mark.tier("slow")`.
 
-The standard tier should take less than 8 minutes on two cores. Move a test to the long tier if it
-takes more than a few seconds, or if it needs a program that the standard tier does not install
+README's test command must take at most 5 minutes on two cores. Move a test to the long tier if it
+takes more than about a second, or if it needs a program that the standard tier does not install
 (see `REQUIREMENTS` in packaging/testrun.py).
+
+CI must take at most 30 minutes, so of the long tier it runs only SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
@@ -106,6 +108,9 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     SMALL_BOARD: ("tests/board",),
 }
 
+SELECTION: Final[tuple[str, ...]] = ("tests/sim/mutants",)
+"""The long tests that CI runs: folders, files, test functions with all their cases, or cases."""
+
 LONG_PARTS: Final = tuple(name for name in RULES if name not in (STANDARD, SMALL_BOARD))
 
 CPU_BOUND_PARTS: Final = ("mutants", "simulator", "simulated-disks")
@@ -130,6 +135,16 @@ def tier_of(path: str) -> str:
     """STANDARD, or the part of the long tier that the rules give this file or folder."""
     prefixes = (path, *map(str, PurePosixPath(path).parents))
     return next((TIER_OF_RULE[one] for one in prefixes if one in TIER_OF_RULE), STANDARD)
+
+
+def selection_in(file: str) -> set[str]:
+    """The entries of SELECTION that name this file, a folder above it, or a test in it."""
+    return {e for e in SELECTION if PurePosixPath(file).is_relative_to(e.partition("::")[0])}
+
+
+def selection_of(test: str) -> set[str]:
+    """The entries of SELECTION that include the test with this pytest id."""
+    return {e for e in SELECTION if test == e or test.startswith((f"{e}/", f"{e}::", f"{e}["))}
 
 
 def tiers_under(path: str) -> set[str]:

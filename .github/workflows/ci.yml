@@ -6,6 +6,8 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   workflow_dispatch:
     inputs:
       release:
@@ -18,23 +20,42 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        command:
-          - .ci/run
-          - python3 packaging/bootstrap.py test --long small-board
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the tests run earlier releases
           persist-credentials: false
-      - run: .ci/in-debian ${{ matrix.command }}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/in-debian .ci/run
+
+  # Everything: each night, before a release, and on request.
+  long:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - ""
+          - --long
+          - --long cluster --delay-peers=100
+          - --long small-board
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Choose new seeds for the nightly run
+        if: github.event_name == 'schedule'
+        run: echo "SEED_OFFSET=$((GITHUB_RUN_NUMBER * 10000))" | tee -a "$GITHUB_ENV"
+      - run: .ci/in-debian python3 packaging/bootstrap.py test ${{ matrix.arguments }}
 
   release:
     if: github.ref_type == 'tag' || inputs.release
-    needs: test
+    needs: [test, long]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     environment: release

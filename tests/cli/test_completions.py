@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from garage_lite.cli import main
 from tests.cli.conftest import SECRET, Cli, FakeNode
 from tests.cli.sample_output import BUCKET_ID, KEY_ID
+from tests.requirements import require_programs
 
 
 def offered(capsys: pytest.CaptureFixture[str], line: str) -> list[str]:
@@ -102,9 +102,7 @@ PROBES = {
 )
 def test_shells(cli: Cli, shell: str, tmp_path: Path) -> None:
     """Completion works when the script is sourced as the manual says and the program is on PATH."""
-    if shutil.which(shell) is None:
-        reason = f"{shell} is not installed; README's test command installs it"
-        pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
+    require_programs(shell)
     program = tmp_path / "garage-lite"
     program.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m garage_lite "$@"\n')
     program.chmod(0o755)

@@ -5,9 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import pytest
-
 from tests.clients.conftest import need
+from tests.requirements import unavailable
 
 ROOT = Path(__file__).parent.parent.parent
 APPLICATIONS = ROOT / ".venv-applications" / "bin"
@@ -26,15 +25,14 @@ def generator(name: str) -> str:
 
 def _installed(path: Path) -> str:
     if not path.exists():
-        reason = f"{path.name} is not installed; README's test command installs it"
-        pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
+        unavailable(f"{path.name} is not installed; README's test command installs it")
     return str(path)
 
 
 def need_fuse() -> None:
-    """Require s3fs, and skip the test if /dev/fuse is unavailable, as in some sandboxes."""
+    """Require s3fs, and /dev/fuse, which some sandboxes lack."""
     need("s3fs", "fusermount3")
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
     except OSError as error:
-        pytest.skip(f"no FUSE on this machine: /dev/fuse: {error.strerror}")
+        unavailable(f"no FUSE on this machine: /dev/fuse: {error.strerror}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import urllib.request
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ import pytest
 from tests.clients.conftest import Run, need
 from tests.clients.programs import generator
 from tests.process import NodeProcess
+from tests.requirements import unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -66,8 +66,7 @@ def test_the_types_that_openapi_typescript_makes(
     need("node")
     modules = HERE / "node" / "node_modules"
     if not (modules / "openapi-typescript").exists():
-        reason = "not installed; README's test command installs it"
-        pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
+        unavailable("openapi-typescript is not installed; README's test command installs it")
     (tmp_path / "node_modules").symlink_to(modules)
     (tmp_path / "package.json").write_text('{"type": "module"}')
     shutil.copy(HERE / "admin" / "drive.ts", tmp_path)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -16,6 +15,7 @@ from tests.clients.browser import WebNode, in_chromium, web_site
 from tests.clients.conftest import Run, Site, boto_client, content, need
 from tests.clients.pages import ours, shown
 from tests.host_network import stable_addresses
+from tests.requirements import unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -67,8 +67,7 @@ def test_what_a_page_begins_with(node: WebNode, page: str) -> None:
 def need_sdk() -> None:
     need("node")
     if not (NODE / "node_modules").exists():
-        reason = "the SDK is not installed; README's test command installs it"
-        pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
+        unavailable("the SDK is not installed; README's test command installs it")
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import select
 import socket
 import socketserver
@@ -17,6 +16,7 @@ from tests.clients.conftest import Run, Site, content, need
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
 from tests.process import CLIENT_PATH
+from tests.requirements import unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -43,9 +43,7 @@ def port_80(site: Site) -> Iterator[str]:
     try:
         server = socketserver.ThreadingTCPServer((DOOR, 80), Forwarder)
     except PermissionError:
-        if os.environ.get("CI"):
-            raise
-        pytest.skip("only root may open port 80")
+        unavailable("only root may open port 80")
     server.daemon_threads = True
     with server:
         thread = threading.Thread(target=server.serve_forever)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.clients.conftest import Run, need
+from tests.requirements import unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -17,6 +17,5 @@ HERE = Path(__file__).parent / "node"
 def test_javascript_sdk_round_trip(run: Run, bucket: str) -> None:
     need("node")
     if not (HERE / "node_modules").exists():
-        reason = "the SDK is not installed; README's test command installs it"
-        pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
+        unavailable("the SDK is not installed; README's test command installs it")
     run("node", HERE / "roundtrip.mjs", bucket)

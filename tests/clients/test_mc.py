@@ -8,18 +8,19 @@ import shlex
 import subprocess
 from urllib.parse import quote
 
-import pytest
 import yaml
 
 from environment import MINIO_CLIENT
 from tests.clients.conftest import files_of
 from tests.clients.pages import shown
 from tests.process import Key
+from tests.requirements import unavailable
 from tests.volume_process import VolumeProcess
 
 
-@pytest.mark.skipif(not MINIO_CLIENT.exists(), reason="mc is installed only with micromamba")
 def test_the_commands_of_the_manual(tmp_path, tree):
+    if not MINIO_CLIENT.exists():
+        unavailable("mc is installed only with micromamba")
     compose = yaml.safe_load(shown("../container", "yaml"))
     variables = compose["services"]["garage-lite"]["environment"]
     node = VolumeProcess(tmp_path)

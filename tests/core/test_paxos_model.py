@@ -13,6 +13,7 @@ import pytest
 from tests.core.paxos_checker import Operation, linearizable
 from tests.core.paxos_mutants import MUTANTS, first_caught
 from tests.core.paxos_world import World
+from tests.seeds import seeds
 
 SEEDS = int(os.environ.get("BALLOT_SEEDS", "1500"))
 ONE = os.environ.get("BALLOT_SEED")
@@ -35,7 +36,7 @@ CAUGHT_BY = {
 @pytest.mark.parametrize("frozen", [False, True], ids=["lossy", "frozen"])
 def test_every_schedule_is_linearizable_and_ends(frozen: bool, shard: int) -> None:
     share = SEEDS // SHARDS // (2 if frozen else 1)
-    for seed in range(shard * share, (shard + 1) * share):
+    for seed in seeds(shard * share, (shard + 1) * share):
         fault = World(seed, frozen=frozen).run().fault()
         assert fault is None, f"{fault}: BALLOT_SEED={seed}"
 

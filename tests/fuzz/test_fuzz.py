@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.fuzz.run import TARGETS
+from tests.seeds import SEED_OFFSET
 
 RUNS = 5000
 HAS_WHEEL = platform.machine() == "x86_64" and sys.version_info < (3, 14)
@@ -29,7 +30,8 @@ def test_seeds_are_accepted_and_earlier_findings_are_fixed(name):
 @pytest.mark.tier("slow")
 @pytest.mark.skipif(not HAS_WHEEL, reason="atheris has no wheel for this platform")
 def test_a_seeded_search_finds_nothing(tmp_path):
-    command = [sys.executable, "-m", "tests.fuzz.run", f"--runs={RUNS}", "--seed=1"]
+    command = [sys.executable, "-m", "tests.fuzz.run", f"--runs={RUNS}"]
+    command.append(f"--seed={SEED_OFFSET + 1}")
     # libFuzzer's choices depend on memory addresses. Some containers forbid fixing them.
     if subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0:
         command = ["setarch", "-R", *command]

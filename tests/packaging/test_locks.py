@@ -35,8 +35,9 @@ def test_the_tests_run_with_the_versions_of_a_release():
     assert wheels.versions("run").items() <= wheels.versions("test").items()
 
 
-def test_the_npm_lock_is_current_and_names_no_registry():
-    directory = ROOT / "tests" / "clients" / "node"
+@pytest.mark.parametrize("name", ["tests/clients/node", "tests/javascript"])
+def test_an_npm_lock_is_current_and_names_no_registry(name):
+    directory = ROOT / name
     wanted = json.loads((directory / "package.json").read_text())["dependencies"]
     packages = json.loads((directory / "package-lock.json").read_text())["packages"]
     assert packages.pop("")["dependencies"] == wanted

@@ -16,6 +16,7 @@ import release
 from armv7 import compiling
 from builders import freezing, packages, publisher, roots, wheels
 from checks import armtest, repeattest
+from tests.requirements import unavailable
 
 ROOT = Path(__file__).parent.parent.parent
 
@@ -119,7 +120,7 @@ def test_a_result_replaces_the_one_before() -> None:
 
 def test_a_failed_build_leaves_no_mount_behind(tmp_path, monkeypatch) -> None:
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode:
-        pytest.skip("only root can mount")
+        unavailable("only root can mount")
     (target := tmp_path / "shm").mkdir()
     (stand_in := tmp_path / "mmdebstrap").write_text(
         f"#!/bin/sh\nmount -t tmpfs tmpfs {target} && touch {tmp_path}/mounted; kill -9 $$\n"

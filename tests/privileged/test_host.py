@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import shutil
 
 import pytest
 
@@ -11,6 +10,7 @@ from garage_lite.privileged.commands import LocalSystem
 from garage_lite.privileged.host import NETWORKS_MAX, HostControl, with_network
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox
+from tests.requirements import require_programs
 
 NOW = 1_800_000_000
 CONFIG = "/etc/wpa_supplicant/wpa_supplicant-wlan0.conf"
@@ -49,8 +49,8 @@ WantedBy=multi-user.target
 """
 
 
-@pytest.mark.skipif(not shutil.which("systemctl"), reason="needs systemctl")
 def test_booting_does_not_wait_for_an_unplugged_wifi_adapter(tmp_path):
+    require_programs("systemctl")
     box = SimBox()
     HostControl(box).join_wifi("Home", "correct horse", "FR")
     system, unit = LocalSystem(), "wpa_supplicant@wlan0.service"

@@ -1,7 +1,7 @@
 """Runs every workload with many seeds on simulated clusters of real nodes.
 
-CI runs the first seeds of each workload (see workloads/seeds.py). CLUSTER_SEEDS=all runs all that a
-workload declares, and CLUSTER_SEEDS=N runs N of each. A failing seed prints the command that
+By default the first seeds of each workload run (see workloads/seeds.py). CLUSTER_SEEDS=all runs all
+that a workload declares, and CLUSTER_SEEDS=N runs N of each. A failing seed prints the command that
 replays it. Once the fault is fixed, add the seed to test_kept_seeds.py.
 """
 
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.seeds import SEED_OFFSET, seeds
 from tests.sim.harness.simulation import Violation, simulate
 from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 from tests.sim.workloads.seeds import FOUND_FAULTS_LATE, seed_count
@@ -25,16 +26,16 @@ def chunks() -> Iterator[tuple[str, range]]:
     for name in EVERY_WORKLOAD:
         count = seed_count(name, SEEDS)
         for start in range(0, count, CHUNK):
-            yield name, range(start, min(start + CHUNK, count))
+            yield name, seeds(start, min(start + CHUNK, count))
 
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    ("name", "seeds"),
-    [pytest.param(*c, id=f"{c[0]} {c[1].start}") for c in chunks()],
+    ("name", "chunk"),
+    [pytest.param(*c, id=f"{c[0]} {c[1].start - SEED_OFFSET}") for c in chunks()],
 )
-def test_seeds(name: str, seeds: range) -> None:
-    for seed in seeds:
+def test_seeds(name: str, chunk: range) -> None:
+    for seed in chunk:
         try:
             simulate(EVERY_WORKLOAD[name], seed)
         except Violation as violation:

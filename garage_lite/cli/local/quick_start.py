@@ -137,7 +137,7 @@ Garage Lite is ready.
   Status page: http://{config.admin.api_bind_addr}/status
   Console:     http://{config.admin.api_bind_addr}/
 {password}
-Store a file and read it back:
+Store a file and read it back{"" if shutil.which("curl") else ", after installing curl"}:
   . {shlex.quote(path)}
   echo Hello | {curl} -X PUT -H content-type:text/plain --data-binary @- {url}
   {curl} {url}

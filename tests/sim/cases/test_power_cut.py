@@ -34,6 +34,7 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node, Platform, running_node
 from tests.core.store.world import Bytes
+from tests.seeds import seeds
 from tests.sim.cases.contents import content_of
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
@@ -194,7 +195,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
     return left
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", seeds(0, SEEDS))
 def test_power_cuts_lose_nothing_that_was_acknowledged(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

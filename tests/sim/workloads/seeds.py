@@ -1,4 +1,4 @@
-"""Decides how many seeds of each workload run, in CI and with CLUSTER_SEEDS."""
+"""Decides how many seeds of each workload run, by default and with CLUSTER_SEEDS."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ FOUND_FAULTS_LATE = (
     "an abort overtakes",
     "an abort comes late",
 )
-"""Workloads in which a fault once needed a dozen seeds. CI runs all of theirs."""
+"""Workloads in which a fault once needed a dozen seeds. All of theirs run by default."""
 
 
 def seed_count(name: str, choice: str = "") -> int:
-    """How many seeds of a workload run with CLUSTER_SEEDS=choice. CI does not set it."""
+    """How many seeds of a workload run with CLUSTER_SEEDS=choice. The default is ""."""
     workload = EVERY_WORKLOAD[name]
     if choice not in ("", "all"):
         return int(choice)

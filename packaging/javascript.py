@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Checks the JavaScript that browsers load with Prettier and ESLint.
+
+    python3 packaging/javascript.py          check, as the test command does
+    python3 packaging/javascript.py --fix    first rewrite what the tools can correct
+
+The tools, their lock file and their settings are in tests/javascript/. They only read the source:
+the files are served as they are written. This module imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import environment
+from environment import ROOT
+
+TOOLS: Final = ROOT / "tests" / "javascript"
+EXEMPT: Final = TOOLS / "exempt.txt"
+"""Lists the files that are older than these checks. A file leaves it when it is rewritten."""
+NODE_MIN: Final = (18, 18)
+"""ESLint's requirement, which Debian 12 meets."""
+
+
+def exempt_files() -> list[str]:
+    return [line for line in EXEMPT.read_text().splitlines() if line and not line.startswith("#")]
+
+
+def checked_files(root: Path = ROOT) -> list[str]:
+    """Every script of the package that is neither vendored nor exempt, relative to `root`."""
+    paths = (path.relative_to(root) for path in (root / "garage_lite").rglob("*js"))
+    own = {str(p) for p in paths if p.suffix in (".js", ".mjs") and "vendor" not in p.parts}
+    return sorted(own - set(exempt_files()))
+
+
+def has_node() -> bool:
+    """Whether npm and a recent enough Node.js are installed."""
+    if not (shutil.which("node") and shutil.which("npm")):
+        return False
+    version = subprocess.run(["node", "--version"], capture_output=True, text=True).stdout
+    return tuple(map(int, re.findall(r"\d+", version))) >= NODE_MIN
+
+
+def ensure_modules(directory: Path) -> None:
+    """Install exactly the npm packages of the directory's lock file."""
+    files = (directory / "package.json", directory / "package-lock.json")
+    fingerprint = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
+    stamp = directory / "node_modules" / ".installed"
+    if stamp.exists() and stamp.read_text() == fingerprint:
+        return
+    environment.say(f"installing the npm packages of {directory.relative_to(ROOT)}")
+    environment.run(["npm", "ci", "--no-audit", "--no-fund", "--loglevel=error"], cwd=directory)
+    stamp.write_text(fingerprint)
+
+
+def check(root: Path = ROOT, *, fix: bool = False) -> None:
+    """Run both tools, and exit if one objects. Without Node.js, only CI exits."""
+    if not has_node():
+        reason = f"npm and Node.js {NODE_MIN[0]}.{NODE_MIN[1]} or newer are not installed"
+        if environment.is_ci():
+            raise SystemExit(f"CI must check the JavaScript, but {reason}")
+        environment.say(f"SKIPPED the JavaScript's format and lint: {reason}")
+        return
+    ensure_modules(TOOLS)
+    programs, files = TOOLS / "node_modules" / ".bin", checked_files(root)
+    eslint = [f"{programs}/eslint", f"--config={TOOLS}/eslint.config.js", "--max-warnings=0"]
+    prettier = [f"{programs}/prettier", f"--config={TOOLS}/prettier.config.js"]
+    prettier += ["--log-level=warn", "--write" if fix else "--check"]
+    if fix:  # ESLint's other findings, such as long lines, may be gone after formatting
+        subprocess.run([*eslint, "--fix", *files], cwd=root, capture_output=True)
+    failed = [
+        Path(tool[0]).name
+        for tool in (prettier, eslint)
+        if subprocess.run([*tool, *files], cwd=root).returncode
+    ]
+    if failed:
+        advice = "" if fix else "; `python3 packaging/javascript.py --fix` corrects the format"
+        raise SystemExit(f"failed: {' and '.join(failed)}{advice}")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__.split("\n", 1)[0])
+    parser.add_argument("--fix", action="store_true", help="rewrite what the tools can correct")
+    check(fix=parser.parse_args().fix)
