@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import re
 import shutil
 import signal
@@ -15,36 +16,46 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.machines import Machine, machines
+from tests.requirements import require_programs, unavailable
 from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 TREE = ("garage_lite", "packaging", "pyproject.toml", "README.md", "LICENSE")
 PYTHON = Path(sys.base_prefix, "bin", "python3")
 """As the README has it: not that of the environment in which the tests run."""
+NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 READY_SECONDS_MAX = 60
 LAST_LINE = "Ctrl-C stops the node"
 
 
-@pytest.fixture
-def tree(tmp_path: Path) -> Path:
-    """A checkout in which the command has installed what it needs."""
+def installed_tree(tmp_path: Path, python: Path) -> Path:
+    """A checkout in which the command has installed what it needs, without a compiler."""
     tree = tmp_path / "tree"
     tree.mkdir()
     for name in TREE:
         copy = shutil.copytree if (ROOT / name).is_dir() else shutil.copy
         copy(ROOT / name, tree / name)
     install = "import environment; environment.ensure_venv()"
-    subprocess.run([PYTHON, "-c", install], cwd=tree / "packaging", check=True, timeout=500)
+    settings = os.environ | {"CC": "false", "CXX": "false"}
+    command = [python, "-c", install]
+    subprocess.run(command, cwd=tree / "packaging", env=settings, check=True, timeout=500)
     return tree
 
 
+@pytest.fixture
+def tree(tmp_path: Path) -> Path:
+    return installed_tree(tmp_path, PYTHON)
+
+
 @contextlib.contextmanager
-def running(machine: Machine, tree: Path, home: Path, *, terminal: bool) -> Iterator[str]:
+def running(
+    machine: Machine, tree: Path, home: Path, *, terminal: bool, python: Path = PYTHON
+) -> Iterator[str]:
     """What the command prints until its node is ready; then Ctrl-C ends it."""
     ours, theirs = os.openpty() if terminal else os.pipe()
     with (home / "log").open("ab") as log:
         process = subprocess.Popen(
-            [*machine.prefix, PYTHON, "packaging/bootstrap.py", "run"],
+            [*machine.prefix, python, "packaging/bootstrap.py", "run"],
             cwd=tree,
             env={"PATH": os.environ["PATH"], "HOME": str(home)},
             stdin=subprocess.DEVNULL,
@@ -105,3 +116,34 @@ def test_the_first_command(tree: Path, tmp_path: Path) -> None:
             assert shell(f"{load_key}\n{download}").stdout == "Hello\n"
     version = subprocess.run([command, "--version"], capture_output=True, text=True, timeout=60)
     assert version.stdout.startswith("garage-lite "), version
+
+
+@pytest.mark.timeout(700)
+def test_the_first_command_on_the_newest_python(tmp_path: Path) -> None:
+    """After a restart, an inline object, a small block and several blocks are each read in their
+    own way. The example's commands store and read them."""
+    require_programs("curl")
+    if not NEWEST_PYTHON.exists():
+        unavailable(f"{NEWEST_PYTHON.relative_to(ROOT)} is not installed; that needs micromamba")
+    tree = installed_tree(tmp_path, NEWEST_PYTHON)
+    bodies = [random.Random(size).randbytes(size) for size in (100, 20_000, 3_000_000)]
+
+    def transfer(command: str, name: int, body: bytes = b"") -> bytes:
+        script = f"{load_key}\n{command.replace('hello.txt', str(name))}"
+        words = [*machine.prefix, "sh", "-e", "-c", script]
+        settings = {"PATH": os.environ["PATH"]}
+        done = subprocess.run(words, env=settings, input=body, capture_output=True, timeout=60)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    with machines(1) as (machine,):
+        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON) as said:
+            example = said.partition("Store a file and read it back:\n")[2].partition("\n\n")[0]
+            load_key, upload, download = example.splitlines()
+            for body in bodies:
+                transfer(upload.partition(" | ")[2], len(body), body)
+        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON):
+            for body in bodies:
+                assert transfer(download, len(body)) == body, len(body)
+    assert (tree / ".venv" / "bin" / "python").resolve() == NEWEST_PYTHON.resolve()
+    assert not re.search("Traceback|Warning:", (tmp_path / "log").read_text())
