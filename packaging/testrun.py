@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import csv
+import importlib.util
 import os
 import shlex
 import signal
@@ -119,6 +120,13 @@ REQUIREMENTS: Final = {
 
 PROGRAMS: Final = frozenset(COMMON_COMMANDS).union(*(r.commands for r in REQUIREMENTS.values()))
 
+STANDARD_MODULES: Final = {
+    "ctypes": "libffi-dev",
+    "lzma": "liblzma-dev",
+    "sqlite3": "libsqlite3-dev",
+}
+"""What pyenv leaves out of a Python if the Debian package is absent. A node runs without them."""
+
 BACKGROUND_TIMEOUT_SECONDS: Final = 3600
 """Per test. A test at the lowest priority may get almost no processor time for many minutes."""
 
@@ -144,6 +152,7 @@ def run(
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     # An ordinary user's PATH lacks mkfs.ext4 and other tools that need no root for an image file.
     os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{environment.SYSTEM_PATH}"
+    _require_standard_modules()
     with _stage("Python environment"):
         environment.ensure_venv(for_tests=True)
     if tiers.SMALL_BOARD in long_parts:
@@ -151,6 +160,16 @@ def run(
     if long_parts:
         return _run_long_tier(long_parts, pytest_arguments, selection=selection)
     return _run_standard_tier(pytest_arguments)
+
+
+def _require_standard_modules() -> None:
+    """Exit if this Python was built without a module that mypy or many of the tests import."""
+    if missing := [name for name in STANDARD_MODULES if not importlib.util.find_spec(f"_{name}")]:
+        raise SystemExit(
+            f"The tests need modules that this Python was built without ({', '.join(missing)}):"
+            f" install {' '.join(STANDARD_MODULES[name] for name in missing)} and build it again,"
+            " or use Debian's or conda-forge's Python."
+        )
 
 
 def parse_long_parts(names: str) -> list[str]:

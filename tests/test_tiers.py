@@ -280,3 +280,11 @@ def test_ci_runs_the_standard_tier_and_then_the_selection(status):
     expected = [command, f"{command} --long --selection"]
     assert done.stdout.splitlines() == (expected[:1] if status else expected)
     assert done.returncode == status
+
+
+def test_a_python_without_a_module_that_the_tests_need_is_told_the_remedy(monkeypatch):
+    monkeypatch.setitem(sys.modules, "_lzma", None)
+    monkeypatch.setattr(testrun.environment, "ensure_venv", lambda **_: pytest.fail("too late"))
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    with pytest.raises(SystemExit, match=r"without \(lzma\): install liblzma-dev and build"):
+        testrun.run([], [])

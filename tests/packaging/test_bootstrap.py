@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from environment import NEWEST_PYTHON
 from tests.cluster.machines import Machine, machines
 from tests.requirements import require_programs, unavailable
 from tests.waiting import until
@@ -23,7 +24,6 @@ ROOT = Path(__file__).resolve().parents[2]
 TREE = ("garage_lite", "packaging", "pyproject.toml", "README.md", "LICENSE")
 PYTHON = Path(sys.base_prefix, "bin", "python3")
 """As the README has it: not that of the environment in which the tests run."""
-NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 READY_SECONDS_MAX = 60
 LAST_LINE = "Ctrl-C stops the node"
 
