@@ -24,7 +24,8 @@ from tests.release.nodes import ROOT, TreeNode, request
 PACKAGE = ROOT / "garage_lite"
 
 _VARIABLE = re.compile(
-    r"(GARAGE|LISTEN|WATCHDOG|XDG)_[A-Z_]*[A-Z]|RUST_LOG|NO_COLOR|NOTIFY_SOCKET|HOME|TERM"
+    r"(GARAGE|MINIO|BACKUP|MIRROR|SOURCE|LISTEN|WATCHDOG|XDG)_[A-Z_]*[A-Z]"
+    r"|RUST_LOG|NO_COLOR|NOTIFY_SOCKET|HOME|TERM"
 )
 _ENDPOINT = re.compile(r"(?!application/|text/|blocks/)[a-z0-9]+(/[a-z_]+)+|json-api")
 _PUBLIC_PATHS = "/health /check /metrics /status /manual/ /v2/openapi.json /garage-admin-v2.json"
