@@ -28,10 +28,14 @@ def extract_release(commit, directory, paths=("garage_lite",)):
     return directory / commit
 
 
+def shared_tree(commit, tmp_path_factory):
+    """Return the package of a release. Tests share it and its bytecode, and must not change it."""
+    directory = tmp_path_factory.getbasetemp() / "releases"
+    if not (directory / commit).exists():
+        compileall.compile_dir(extract_release(commit, directory), quiet=2)
+    return directory / commit
+
+
 @pytest.fixture(params=RELEASES)
 def released_tree(request, tmp_path_factory):
-    """The package of each release. Tests share it and its bytecode, and must not change it."""
-    directory = tmp_path_factory.getbasetemp() / "releases"
-    if not (directory / request.param).exists():
-        compileall.compile_dir(extract_release(request.param, directory), quiet=2)
-    return directory / request.param
+    return shared_tree(request.param, tmp_path_factory)

@@ -1,5 +1,7 @@
 """Every name that a pinned release offered still exists. Additions pass, removals fail."""
 
+import functools
+
 import pytest
 
 from garage_lite import __version__
@@ -27,9 +29,14 @@ def removed(release, name, current):
     return sorted(set(recorded) - set(current))
 
 
+@functools.cache
+def in_source(name):
+    return set(interface.FROM_SOURCE[name]())
+
+
 @pytest.mark.parametrize("name", interface.FROM_SOURCE)
 def test_the_code_keeps_released_names(release, name):
-    assert removed(release, name, interface.FROM_SOURCE[name]()) == []
+    assert removed(release, name, in_source(name)) == []
 
 
 @pytest.mark.parametrize("name", interface.FROM_NODE)

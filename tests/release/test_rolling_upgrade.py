@@ -249,10 +249,20 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
         assert lost == []
 
 
-def test_batches_reach_their_quorum_with_one_old_and_one_new_node(cluster):
-    new, old, down = cluster.nodes
+def test_a_mixed_cluster_serves_batches_versioning_and_share_links(cluster):
+    first, second, last = cluster.nodes
+    upgrade(cluster, first)
+    check_batches(cluster, new=first, old=last, down=second)
+    second.tree = ROOT
+    second.start()
+    wait_until_healthy(cluster)
+    check_enabling_versioning(cluster)
+    check_share_links(cluster)
+
+
+def check_batches(cluster, new, old, down):
+    """Batches reach their quorum with one old and one new node. `down` is left stopped."""
     load = Load(cluster)
-    upgrade(cluster, new)
     down.stop()
     uploads = [(node, size) for node in (new, old) for size in (8000, 3 * MIB, 18 * MIB)]
 
@@ -267,9 +277,8 @@ def test_batches_reach_their_quorum_with_one_old_and_one_new_node(cluster):
         assert all(pool.map(write_and_read, uploads))
 
 
-def test_versioning_is_enabled_in_a_mixed_cluster(cluster):
+def check_enabling_versioning(cluster):
     new, other, old = cluster.nodes
-    upgrade(cluster, new, other)
 
     def call(node, method, bucket, name="", query="", body=b""):
         with contextlib.closing(client_of(node, cluster.key)) as client:
@@ -283,8 +292,8 @@ def test_versioning_is_enabled_in_a_mixed_cluster(cluster):
     refused = enable(BUCKET)
     assert refused.status == 503 and old.id()[:16].encode() in refused.body, refused
     assert b"Enabled" not in call(other, "GET", BUCKET, query="versioning=").body
-    assert call(new, "PUT", VERSIONED).status == 200
-    assert enable(VERSIONED).status == 200, "an empty bucket needs only a quorum"
+    assert call(new, "PUT", "empty").status == 200
+    assert enable("empty").status == 200, "an empty bucket needs only a quorum"
 
     old.start()
     wait_until_healthy(cluster)
@@ -303,7 +312,8 @@ def console_of(node):
     return console_session(node, claimed)
 
 
-def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cluster):
+def check_share_links(cluster):
+    """Links wait for every node to support them, and then work on all. The last node is old."""
     first, second, last = cluster.nodes
     released_level = feature_level(last)
     has_links, has_all_kinds = released_level >= 2, released_level >= 3
@@ -316,7 +326,6 @@ def test_share_links_wait_for_every_node_to_support_them_and_then_work_on_all(cl
 
     with contextlib.closing(client_of(last, cluster.key)) as client:
         assert client.call("PUT", BUCKET, "letter", body=b"shared").status == 200
-    upgrade(cluster, first, second)
     console, hour = console_of(first), {"seconds": 3600}
     at = f"/api/objects/{console('GET', f'/v2/GetBucketInfo?globalAlias={BUCKET}')['id']}"
     early = console("POST", f"{at}/links?key=letter", hour)

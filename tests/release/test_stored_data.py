@@ -99,6 +99,7 @@ def test_cluster_node_is_restored_and_catches_up(three_nodes, source, monkeypatc
     assert late_object(node, manifest).body == b"later"
 
 
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize(
     "archive", sorted(path.relative_to(PINNED).as_posix() for path in PINNED.glob("*/*.tar.xz"))
 )

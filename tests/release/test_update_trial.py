@@ -1,5 +1,6 @@
 """A single-file program of a release, with its own launcher, is updated to this tree."""
 
+import functools
 import json
 import os
 import shutil
@@ -30,7 +31,7 @@ from tests.process import READY_SECONDS_MAX
 from tests.release.archives import FORMAT_1_RELEASE, FORMAT_2_RELEASES, RELEASES, version_of
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
-from tests.release.released_code import extract_release
+from tests.release.released_code import shared_tree
 from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program
 from tests.waiting import until
 
@@ -41,27 +42,25 @@ LAUNCHERS = dict.fromkeys(RELEASES, ("updates/launcher.py", "_read_status")) | {
     "1225d80": ("updates/launching.py", "_hear")
 }
 """The module that runs a trial in each release, and its method that waits for the new version."""
-from_format_1 = pytest.mark.parametrize(
-    "release", [FORMAT_1_RELEASE], indirect=True, scope="module"
-)
-from_format_2 = pytest.mark.parametrize("release", FORMAT_2_RELEASES, indirect=True, scope="module")
+from_format_1 = pytest.mark.parametrize("release", [FORMAT_1_RELEASE])
+from_format_2 = pytest.mark.parametrize("release", FORMAT_2_RELEASES)
 NEW = __version__
 NAME = f"garage-lite-{NEW}-{own_architecture()}"
 
 
-@pytest.fixture(scope="module")
-def release(request):
-    return request.param
-
-
-@pytest.fixture(scope="module")
+@pytest.fixture
 def programs(release, tmp_path_factory):
-    """A folder with the released program, and with this tree signed as the next release."""
+    return build_programs(release, tmp_path_factory)
+
+
+@functools.cache
+def build_programs(release, tmp_path_factory):
+    """Return a folder with the released program, and with this tree signed as the next release."""
     folder = tmp_path_factory.mktemp("programs")
     launcher, wait = LAUNCHERS[release]
     steady = f"        if self.{wait}(STEADY_SECONDS)"
     changes = [*QUICK["updates/launcher.py"], (steady, HOLD.format(wait) + steady)]
-    old, tree = version_of(release), extract_release(release, folder)
+    old, tree = version_of(release), shared_tree(release, tmp_path_factory)
     make_program(folder / "old", old, {launcher: changes}, tree=tree)
     key = folder / "key"
     key.touch(0o600)
@@ -161,7 +160,7 @@ def refusal(node, programs):
     return done.stderr
 
 
-@pytest.mark.parametrize("release", RELEASES, indirect=True, scope="module")
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_failed_trial_goes_back_with_everything_that_it_stored(node, programs, release):
     node.hold_file.touch()
     stage(node, programs)
@@ -267,7 +266,7 @@ def test_the_console_updates_and_the_release_still_reads_everything(node, progra
     node.stop()
 
 
-@pytest.mark.parametrize("release", RELEASES, indirect=True, scope="module")
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_program_that_is_replaced_by_hand_upgrades_before_it_serves(node, programs):
     node.stop()
     node.install(programs / NAME)
