@@ -24,6 +24,7 @@ from garage_lite.web.console.state.context import Console
 from image import activate, disk, imager, settings, system
 from image.disk import Partition
 from tests.durability import power
+from tests.release.archives import RELEASES, version_of
 from tests.release.released_code import extract_release
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFkzxWvU2m6vUVYjUcTMJJAPnM7hwJTzt3nPvC3hYQ0B me@home"
@@ -189,13 +190,17 @@ def test_an_update_changes_the_images_files_but_not_the_owners(tmp_path: Path) -
     assert not enabled.is_symlink() and not (tmp_path / units / enabled.name).exists()
 
 
-@pytest.mark.parametrize("commit", ["1225d80", "ee5fa55e"])
+@pytest.mark.parametrize("commit", RELEASES)
 def test_an_update_reaches_an_image_of_an_earlier_release(commit: str, tmp_path: Path) -> None:
     """The first release mounts its data disk by a udev rule and a script, which must stay."""
     paths = ("packaging/image/tree", ":!*-generator")  # a link to /dev/null can't be extracted
-    shutil.copytree(
-        extract_release(commit, tmp_path, paths) / paths[0], tmp_path, dirs_exist_ok=True
-    )
+    tree = extract_release(commit, tmp_path, paths) / paths[0]
+    if version_of(commit) == "0.1.0":
+        shutil.copytree(tree, tmp_path, dirs_exist_ok=True)
+    else:  # Later images install these files from their package, and keep a record of them.
+        shutil.copytree(tree, tmp_path / activate.HOME / "tree")
+        activate.activate(tmp_path)
+        shutil.rmtree(tmp_path / activate.HOME)
     (tmp_path / "etc/hostname").write_text("attic")
     before = set(tmp_path.rglob("*"))
     system.package_files(tmp_path / activate.HOME)

@@ -63,7 +63,7 @@ def _set_up(node):
     return data
 
 
-def _until_idle(node):
+def until_backed_up(node):
     """Wait until every destination has had its first run, and no run is in progress."""
 
     def is_idle():
@@ -76,7 +76,7 @@ def _until_idle(node):
 def _schedule(node, destination):
     fields = {"destination": destination, "add": True, "retention": {"last": 100}}
     node.asked("SetBackupSchedule", fields | {"encrypt": True, "passphrase": PASSPHRASE})
-    _until_idle(node)
+    until_backed_up(node)
 
 
 def _write_generations(data, destinations):
@@ -149,16 +149,16 @@ def _write_node_settings(node):
     node.asked("SetDynamicDns", {"name": "home.example.org", "ipv6": False, **provider})
 
 
+def reported_losses(node):
+    (found,) = node.asked("ListLosses?node=self")["success"].values()
+    return {loss["kind"]: loss for loss in found["losses"]}
+
+
 def write_loss(directory):
     """The node went back to a snapshot and lost a pack. Its backup has the complete generation from
     before that, and an incomplete one."""
     node, folder = TreeNode(directory / "node", copies=1), directory / FOLDER
     files = {name: noise(name, 9000) for name in ("damaged", "intact", "forgotten")}
-
-    def reported():
-        (found,) = node.asked("ListLosses?node=self")["success"].values()
-        return {loss["kind"]: loss for loss in found["losses"]}
-
     try:
         data = _set_up(node)
         _write_node_settings(node)
@@ -176,14 +176,17 @@ def write_loss(directory):
         shutil.copytree(next((newer / "snapshots").iterdir()), metalog)
         first_pack.unlink()
         node.start()
-        until(lambda: reported().get("missing_blocks", {}).get("objects"), log=node.log_tail)
+        until(
+            lambda: reported_losses(node).get("missing_blocks", {}).get("objects"),
+            log=node.log_tail,
+        )
         with pytest.raises(AssertionError, match="incomplete"):
             node.cli("backup", "create", str(folder))
         data.expect("/files/intact", content=files["intact"])
         data.expect("/files/forgotten", 404)
         manifest = {
             "addresses": [WEBHOOK],
-            "losses": reported(),
+            "losses": reported_losses(node),
             "files": {name: hashlib.sha256(each).hexdigest() for name, each in files.items()},
             "alerts": node.asked("GetAlertSettings"),
             "dynamicDns": node.asked("GetDynamicDns"),

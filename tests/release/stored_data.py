@@ -11,12 +11,25 @@ import pytest
 from tests.cluster.processes import ProcessCluster
 from tests.release.answers import completion_xml, send
 from tests.release.archives import RELEASES, unpack
+from tests.release.features import FeatureDataset
 from tests.release.nodes import TreeNode, WizardNode, post_form, wait_until_healthy
 
 
 @pytest.fixture(params=RELEASES)
 def release(request):
     return request.param
+
+
+class Client(FeatureDataset):
+    """Calls a node with the credentials of a manifest."""
+
+    def __init__(self, node, manifest):
+        self.node, self.credentials = node, manifest["credentials"]
+        self.manifest, self.facts = manifest, manifest["features"]
+
+    def status(self, method, path, body=b"", **fields):
+        call = {"api": "s3", "method": method, "path": path, **fields}
+        return send(self.node, self.credentials, call, body).status
 
 
 @contextlib.contextmanager

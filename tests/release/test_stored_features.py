@@ -1,4 +1,4 @@
-"""The current code enforces and continues what a release stored (see features.py)."""
+"""The current code enforces and continues what a release stored (see features.py, people.py)."""
 
 import http.server
 import json
@@ -9,12 +9,13 @@ import pytest
 
 from garage_lite.services.backup.generations import format_utc
 from garage_lite.system import SystemClock
-from tests.release.answers import changed_answers, differences, send
+from tests.release.answers import changed_answers, differences
 from tests.release.archives import BACKUP_FOLDER, releases_with
 from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
-from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form
-from tests.release.released_code import extract_release
-from tests.release.stored_data import check_login, single, start, three_nodes
+from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form, program
+from tests.release.people_checks import LONG_SESSIONS, check_people, check_sessions
+from tests.release.released_code import shared_tree
+from tests.release.stored_data import Client, check_login, single, start, three_nodes
 from tests.services.backup.machine import command
 from tests.waiting import until
 
@@ -27,18 +28,6 @@ BYPASS = {"x-amz-bypass-governance-retention": "true"}
 def release(request):
     """The releases that have these features."""
     return request.param
-
-
-class Client(FeatureDataset):
-    """Calls a node with the credentials of a manifest."""
-
-    def __init__(self, node, manifest):
-        self.node, self.credentials = node, manifest["credentials"]
-        self.manifest, self.facts = manifest, manifest["features"]
-
-    def status(self, method, path, body=b"", **fields):
-        call = {"api": "s3", "method": method, "path": path, **fields}
-        return send(self.node, self.credentials, call, body).status
 
 
 @pytest.fixture
@@ -120,17 +109,22 @@ def check_all(client, webhook):
     for check in (check_locks, check_presets, check_encryption, check_links):
         check(client)
     check_events(client, *webhook)
+    if "accounts" in client.facts:
+        check_sessions(client)
+        check_people(client)
 
 
 def test_a_single_node_enforces_and_delivers_what_the_release_stored(single, webhook):
     node, manifest = single
     assert list(node.storage.glob("data/packs/*.pack"))
+    node.program = program(ROOT, LONG_SESSIONS)
     node.start()
     check_all(Client(node, manifest), webhook)
 
 
 def test_a_cluster_enforces_and_delivers_what_the_release_stored(three_nodes, webhook):
     cluster, manifest = three_nodes
+    cluster.nodes[0].preamble = LONG_SESSIONS
     start(cluster)
     check_all(Client(cluster.nodes[0], manifest), webhook)
 
@@ -194,6 +188,8 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     check_locks(Client(node, manifest))
     assert "Copied 0 " in node.cli("backup", "create", str(folder), "--keep-last", "2")
     command("backup", "verify", folder, check=True)
+    if "accounts" in manifest["features"]:
+        check_people(Client(node, manifest))
     node.stop()
     shutil.rmtree(node.storage)
     command("backup", "restore", folder, "--directory", state, "--to", made, check=True)
@@ -202,10 +198,11 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
 
 
 @pytest.mark.parametrize("release", ["ee5fa55e"])
-def test_this_command_backs_up_a_running_node_of_the_release(release, tmp_path):
-    """As after a package update without a restart. The release then leaves that backup alone."""
+def test_this_command_backs_up_a_running_node_of_the_release(release, tmp_path, tmp_path_factory):
+    """As after a package update without a restart. The release, whose backups have format 1, then
+    leaves that backup alone. For later releases, see test_stored_backups.py."""
     node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")
-    node.tree = released = extract_release(release, tmp_path)
+    node.tree = released = shared_tree(release, tmp_path_factory)
     earlier, content = tmp_path / "earlier", IMPORTED["block"][::-1]
     try:
         node.start()

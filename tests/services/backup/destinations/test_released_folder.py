@@ -1,4 +1,4 @@
-"""Converts a folder that the last release has written, with an interruption."""
+"""Converts a folder of format 1, as release ee5fa55e wrote it, with an interruption."""
 
 import asyncio
 import errno
