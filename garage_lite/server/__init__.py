@@ -7,6 +7,7 @@ admin_context     builds the context of the admin operations
 transfers         connects imports and mirrors to the node
 auto_update       connects the automatic updates to the node
 dynamic_dns       connects the dynamic DNS service to the node
+node_admins       asks the nodes whether their own administrator can log in
 mirror_doubt      tells the mirrors whether the cluster may have lost objects
 default_bucket    creates the default access key and bucket
 first_start       gives a node in a volume its role and the key of MINIO_ROOT_USER

@@ -30,6 +30,7 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.auto_update import add_auto_update
 from garage_lite.server.dynamic_dns import add_dynamic_dns
 from garage_lite.server.friends import add_friends
+from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.monitor import HealthMonitor
@@ -101,6 +102,7 @@ async def open_listeners(
     admin.services.add(CONSOLE_URL, console_listeners.url)
     admin.services.add(HTTPS, https)
     admin.services.add(MIRRORS, mirrors)
+    add_node_admins(admin, console.account)
     dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))

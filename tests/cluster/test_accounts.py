@@ -1,11 +1,10 @@
 """Tests that an account holds, and ends, on every node of a real cluster."""
 
+import re
 from contextlib import closing
-from time import time
 
 import pytest
 
-from garage_lite.web.console.auth.second_factor import code_at
 from tests.cluster.processes import process_cluster
 from tests.process import REGION
 from tests.sigv4 import Client, Signer
@@ -62,13 +61,10 @@ def test_with_one_of_two_nodes_down_people_log_in_and_errors_name_the_node(tmp_p
         cluster.start()
         first, second = cluster.nodes
         ann, gone = new_member(first, "ann"), second.id()[:16]
-        secret = ann.ask("GET", "/api/second-factor")["secret"]
-        fields = {
-            "password": PASSWORD,
-            "secret": secret,
-            "code": code_at(secret, int(time()) // 30),
-        }
-        code = ann.ask("POST", "/api/second-factor", fields)["recoveryCodes"][0]
+        elsewhere = Visitor(second)
+        assert elsewhere.log_in("ann").status == 303
+        code, spare, *_ = ann.add_factor().json["recoveryCodes"]
+        assert (ann.status, elsewhere.status) == (200, 401)
         signer = Signer(first.host, cluster.key.access_key, cluster.key.secret_key, REGION)
         with closing(Client(first.endpoint, signer)) as client:
             assert client.call("PUT", "files").status == 200
@@ -81,3 +77,24 @@ def test_with_one_of_two_nodes_down_people_log_in_and_errors_name_the_node(tmp_p
             refusal = client.call("PUT", "files", "a").body.decode()
         assert "At most 1 of the 2" in refusal and f" ({gone}) is not connected" in refusal
         assert [Visitor(first).log_in("ann", code=code).status for _ in range(2)] == [303, 403]
+        assert [ann.remove_factor(each).status for each in (code, spare)] == [403, 503]
+        assert Visitor(first).log_in("ann", code=spare).status == 303
+
+
+def test_admin_counts_as_an_administrator_on_every_node_while_its_own_is_up(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with process_cluster(tmp_path, count=3) as cluster:
+        cluster.start()
+        first, second, third = cluster.nodes
+        boss = new_member(first, "boss", administrator=True)
+        with pytest.raises(AssertionError, match="last administrator"):
+            second.cli("account", "disable", "boss")
+        code = re.findall(r"\b[A-Z0-9]{4}-[A-Z0-9]{4}\b", third.cli("setup-code"))[0]
+        claim = {"code": code, "password": PASSWORD}
+        assert Visitor(third).call("POST", "/setup/claim", form=claim).status == 303
+        second.cli("account", "disable", "boss")
+        assert boss.status == 401
+        second.cli("account", "enable", "boss")
+        third.kill()
+        with pytest.raises(AssertionError, match="last administrator"):
+            second.asked("DeleteAccount", {"name": "boss"})

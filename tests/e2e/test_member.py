@@ -94,11 +94,24 @@ def add_second_factor(page):
     page.get_by_label("Code", exact=True).fill(code_at(secret, int(time.time()) // 30))
     page.get_by_label("Password", exact=True).fill(OWN_PASSWORD)
     press(page, "Save")
-    code = page.locator("dialog pre").inner_text().split()[0]
+    codes = page.locator("dialog pre").inner_text().split()
     look(page, "recovery")
     press(page, "Done")
     look(page, "settings")
-    return code
+    return codes
+
+
+def remove_second_factor(page, code):
+    visit(page, "Settings")
+    press(page, "Remove the second factor")
+    page.get_by_label("Password", exact=True).fill(OWN_PASSWORD)
+    confirm = page.get_by_role("dialog").get_by_role("button", name="Remove the second factor")
+    page.get_by_label("Code", exact=True).fill("12")
+    confirm.click()
+    expect(page.get_by_role("dialog")).to_contain_text("wrong or already used")
+    page.get_by_label("Code", exact=True).fill(code)
+    confirm.click()
+    expect(page.get_by_role("button", name="Add a second factor")).to_be_visible()
 
 
 def log_in(page):
@@ -120,7 +133,7 @@ def test_a_members_first_day(page, browser, node):
         own.get_by_label("Repeat it").fill(OWN_PASSWORD)
         press(own, "Set password")
         use_files(own)
-        code = add_second_factor(own)
+        codes = add_second_factor(own)
         assert not seen.errors
         seen.tolerated += ["401", "403", "404"]
         press(own, "Log out")
@@ -129,9 +142,10 @@ def test_a_members_first_day(page, browser, node):
         press(own, "Log in")
         expect(own.get_by_role("alert")).to_contain_text("wrong or already used")
         look(own, "wrong-code")
-        own.get_by_label("Code").fill(code)
+        own.get_by_label("Code").fill(codes[0])
         press(own, "Log in")
         expect(own.get_by_role("rowheader")).to_have_count(2)
+        remove_second_factor(own, codes[1])
 
         press(page, "Disable account")
         page.get_by_role("dialog").get_by_role("button", name="Disable account").click()

@@ -120,7 +120,8 @@ class Account:
 
     @property
     def login_stamp(self) -> int:
-        """Changes with the password, and when the account is disabled. That ends its sessions."""
+        """Changes with the password, when the account is disabled, and in `with_logins_ended`.
+        That ends its sessions."""
         entries = self.settings.entries
         return sum(entries[n].timestamp_us for n in ("password", "disabled") if n in entries)
 
@@ -139,6 +140,14 @@ class Account:
             if (stored := None if value is False else value) != settings.get(name):
                 settings = settings.set(name, stored, stamp)
         return replace(self, settings=settings)
+
+    def with_logins_ended(self) -> Account:
+        """Return the account with another `login_stamp`, as every release computes it.
+
+        The password's timestamp grows by only 1, so that a concurrent change of it still wins.
+        """
+        password = self.settings.get("password")
+        return replace(self, settings=self.settings.set("password", password, 0))
 
     def with_level(self, bucket: BucketId, folder: str, level: Level | None, stamp: int) -> Account:
         value = None if level is None else level.value

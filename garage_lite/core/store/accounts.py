@@ -6,7 +6,7 @@ import hashlib
 import hmac
 import re
 from base64 import b32encode
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -39,6 +39,10 @@ INVITATION_MS: Final = 7 * 86_400_000
 _CODE_BYTES: Final = 20
 
 
+class _LastAdministrator(NotAllowedHere):
+    """The change would leave no account that is an administrator."""
+
+
 class Accounts:
     """All changes to accounts. Each holds on every node when it returns.
 
@@ -46,8 +50,15 @@ class Accounts:
     """
 
     def __init__(
-        self, storage: Storage, catalog: CatalogCache, keys: AccessKeys, features: FeatureGate
+        self,
+        storage: Storage,
+        catalog: CatalogCache,
+        keys: AccessKeys,
+        features: FeatureGate,
+        has_node_admin: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
+        """`has_node_admin` returns whether `admin` can log in on some node."""
+        self._has_node_admin = has_node_admin
         self._tables, self._clock, self._entropy = storage.tables, storage.clock, storage.entropy
         self._catalog, self._keys, self._features = catalog, keys, features
 
@@ -99,19 +110,27 @@ class Accounts:
         """Store `change(current, timestamp)`, which may run twice, and may refuse by raising.
 
         Without a quorum nothing changes, unless the change `is_urgent`. Both raise Unavailable.
+        Raises NotAllowedHere if no administrator would remain, counting each node's `admin`.
         """
         if not is_urgent:
             self._require_quorum()
         made: list[Account] = []
+        has_node_admin = False
 
         def edit(view: View, stamp: int) -> list[Update]:
             before = stored_account(view, account.id)
             made[:] = [change(before, stamp)]
-            if _administers(before) and not _administers(made[0]):
+            if _administers(before) and not _administers(made[0]) and not has_node_admin:
                 self._require_other_admin(view, before)
             return [account_update(made[0])]
 
-        await write_edit(self._tables, edit)
+        try:
+            await write_edit(self._tables, edit)
+        except _LastAdministrator:
+            has_node_admin = self._has_node_admin is not None and await self._has_node_admin()
+            if not has_node_admin:
+                raise
+            await write_edit(self._tables, edit)
         return made[0]
 
     def _require_quorum(self) -> None:
@@ -142,11 +161,11 @@ class Accounts:
     def _require_other_admin(self, view: View, leaving: Account) -> None:
         others = (each for each in self._catalog.accounts() if each.id != leaving.id)
         if not any(_administers(account_row(view, folded(each.name))) for each in others):
-            raise NotAllowedHere(
+            raise _LastAdministrator(
                 coded(
                     "account.last_admin",
                     "{name} is the last administrator. Make another account an administrator"
-                    " first.",
+                    " first, or give admin a password with the code from `garage-lite setup-code`.",
                     name=leaving.name,
                 )
             )
@@ -219,16 +238,19 @@ class Accounts:
     async def set_own(self, account: Account, **settings: Any) -> Account:
         """Like `set`, for a user who proved a password or an invitation of `account`.
 
-        Raises NoSuchAccount if that has been replaced, or the account has been disabled, since.
+        Setting a second factor ends the account's logins. Raises NoSuchAccount if what the user
+        proved has been replaced, or the account has been disabled, since.
         """
 
-        def proof(each: Account) -> tuple[int, Any]:
-            return each.login_stamp, each.settings.get("invitation")
+        def proof(each: Account) -> tuple[int, Any, Any]:
+            factor = each.settings.get("second_factor")
+            return each.login_stamp, each.settings.get("invitation"), factor and factor["secret"]
 
         def change(now: Account, stamp: int) -> Account:
             if proof(now) != proof(account):
                 raise NoSuchAccount
-            return now.with_settings(stamp, **settings)
+            changed = now.with_settings(stamp, **settings)
+            return changed.with_logins_ended() if settings.get("second_factor") else changed
 
         return await self.change(account, change)
 

@@ -30,7 +30,11 @@ from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_ad
 from garage_lite.web.admin.service import TRUSTED, requested_operation
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import audit
-from garage_lite.web.console.handlers.credentials import identify, require_password
+from garage_lite.web.console.handlers.credentials import (
+    identify,
+    refuse_own_reset,
+    require_password,
+)
 from garage_lite.web.console.state.context import (
     HEADERS,
     MARKER_HEADER,
@@ -177,6 +181,8 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
 async def _call_operation(ctx: RequestContext, name: str, parameters: Any) -> Any:
     audit.note_parameters(ctx, parameters)
     if not ctx.is_member:
+        if name == "ResetAccount":
+            refuse_own_reset(ctx, parameters)
         return await call(ctx.node.admin, name, parameters)
     from garage_lite.web.console.handlers.member_operations import call_as_member
 

@@ -6,6 +6,7 @@ import unicodedata
 
 import pytest
 
+from garage_lite.core.model.accounts import Account
 from garage_lite.web.console.auth.second_factor import after_use, code_at, new_factor
 from tests.e2e.browser import PASSWORD as NODE_PASSWORD
 from tests.e2e.client import Client
@@ -51,11 +52,13 @@ def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password
     first, second = Visitor(node), Visitor(node, f"127.0.2.{len(name)}")
     if name != "admin":
         new_member(node, name)
-    first.log_in(name, password)
+    earlier = Visitor(node)
+    assert first.log_in(name, password).status == earlier.log_in(name, password).status == 303
     secret, step = first.ask("GET", "/api/second-factor")["secret"], int(time.time()) // 30
     fields = {"password": password, "secret": secret}
     assert first.call("POST", "/api/second-factor", fields | {"code": "x"}).status == 400
     added = first.ask("POST", "/api/second-factor", fields | {"code": code_at(secret, step)})
+    assert (first.status, earlier.status) == (200, 401)
     recovery = added["recoveryCodes"][0].lower().replace("-", " ")
     ticket = re.search(r'"ticket" value="(\w+)"', second.log_in(name, password).body.decode())[1]
     assert second.status == 401
@@ -67,8 +70,54 @@ def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password
     node.start()
     assert second.ask("GET", "/api/session")["recoveryCodes"] == 9
     assert Visitor(node).log_in(name, password, code=recovery).status == 403
-    first.ask("DELETE", "/api/second-factor", {"password": password})
+    assert (first.status, earlier.status) == (200, 401)
+    for wrong in (None, "", "000000x", recovery, code_at(secret, step + 1)):
+        assert second.remove_factor(wrong, password).status == 403
+    assert first.remove_factor(added["recoveryCodes"][1], "wrong").status == 403
+    assert first.remove_factor(added["recoveryCodes"][1], password).status == 200
     assert Visitor(node).log_in(name, password).status == 303
+
+
+def test_replacing_a_factor_needs_its_code_and_ends_the_other_logins(node):
+    own, other, begun = new_member(node, "mover"), Visitor(node), Visitor(node)
+    own.address = "127.0.4.1"
+    old = own.add_factor().json["recoveryCodes"]
+    assert other.log_in("mover", code=old[0]).status == 303
+    ticket = re.search(r'"ticket" value="(\w+)"', begun.log_in("mover").body.decode())[1]
+    assert own.add_factor().status == own.add_factor(oldCode=old[0]).status == 403
+    assert other.status == 200
+    new = own.add_factor(oldCode=old[1]).json["recoveryCodes"]
+    assert (own.status, other.status) == (200, 401)
+    assert len(own.ask("GET", "/api/sessions")) == 1
+    assert begun.log_in("mover", "", ticket=ticket, code=new[0]).status == 403
+    assert own.remove_factor(old[2]).status == 403
+
+
+@pytest.mark.tier("slow")
+def test_guessing_a_code_to_remove_the_factor_shares_the_limit_of_the_login(node):
+    own = new_member(node, "limited")
+    code, own.address = own.add_factor().json["recoveryCodes"][0], "127.0.5.1"
+    assert {own.remove_factor("123").status for _ in range(10)} == {403}
+    assert own.remove_factor(code).status == own.log_in("limited", code=code).status == 429
+
+
+def test_an_administrator_with_a_factor_is_reset_only_by_someone_else(node):
+    own = new_member(node, "careful", administrator=True)
+    assert own.add_factor().status == 200
+    refusal = own.call("POST", "/v2/ResetAccount", {"name": " CAREFUL"}, password=PASSWORD)
+    assert refusal.status == 403 and "your own account" in refusal.json["message"]
+    assert node.asked("GetAccountInfo?name=careful")["secondFactor"]
+    assert not node.asked("ResetAccount", {"name": "careful"})["secondFactor"]
+    assert own.status == 401
+
+
+def test_ending_the_logins_does_not_undo_a_concurrent_change_of_the_password():
+    account = Account("ann", 1).with_settings(10, password="old")
+    ended = account.with_logins_ended()
+    assert ended.login_stamp != account.login_stamp and ended.settings.get("password") == "old"
+    assert ended.merge(account.with_settings(20, password=None)).settings.get("password") is None
+    # A release gave sessions the same stamp, so an update ends none.
+    assert account.with_settings(30, second_factor={"secret": "A"}).login_stamp == 10
 
 
 def test_guessing_is_limited_by_address_and_by_account(node):
@@ -84,21 +133,46 @@ def test_guessing_is_limited_by_address_and_by_account(node):
     assert owner.log_in("target").status == 303
 
 
-def test_the_last_administrator_stays(node):
-    boss = new_member(node, "boss", administrator=True)
+REMOVALS = {
+    "UpdateAccount": {"disabled": True},
+    "SetAccountAdministrator": {"enabled": False},
+    "DeleteAccount": {},
+}
+
+
+def remove_administrators(node):
+    for each in node.asked("ListAccounts"):
+        if each["administrator"]:
+            node.asked("DeleteAccount", {"name": each["name"]})
+
+
+@pytest.mark.parametrize("operation", REMOVALS)
+def test_admin_can_remove_the_only_named_administrator(node, operation):
+    remove_administrators(node)
+    boss, admin = new_member(node, operation, administrator=True), Visitor(node)
+    admin.log_in("admin", NODE_PASSWORD)
     assert boss.call("GET", "/v2/GetClusterStatus").status == 200
-    removals = {
-        "DeleteAccount": {},
-        "UpdateAccount": {"disabled": True},
-        "SetAccountAdministrator": {"enabled": False},
-    }
-    for operation, fields in removals.items():
-        for name in ("boss", "admin"):
-            with pytest.raises(AssertionError, match=r"account\.(last|node)_admin"):
-                node.asked(operation, {"name": name, **fields})
-    node.asked("CreateAccount", {"name": "deputy", "administrator": True})
-    node.cli("account", "deny", "boss", "--admin")
-    assert boss.call("GET", "/v2/GetClusterStatus").status == 403
+    fields = {"name": operation, **REMOVALS[operation]}
+    admin.ask("POST", f"/v2/{operation}", fields, password=NODE_PASSWORD)
+    assert boss.call("GET", "/v2/GetClusterStatus").status in (401, 403)
+    with pytest.raises(AssertionError, match=r"account\.node_admin"):
+        node.asked(operation, fields | {"name": "admin"})
+
+
+def test_the_last_administrator_stays_while_admin_has_no_password(node):
+    remove_administrators(node)
+    node.asked("CreateAccount", {"name": "boss", "administrator": True})
+    node.cli("reset-admin")
+    try:
+        for operation, fields in REMOVALS.items():
+            with pytest.raises(AssertionError, match=r"account\.last_admin"):
+                node.asked(operation, {"name": "boss", **fields})
+        node.asked("CreateAccount", {"name": "deputy", "administrator": True})
+        disabled = node.asked("UpdateAccount", {"name": "boss", "disabled": True})
+        assert disabled["state"] == "disabled"
+    finally:
+        Visitor(node).call("GET", "/login")  # applies the reset
+        node.claim()
 
 
 def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):

@@ -2,9 +2,11 @@
 
 import http.client
 import json
+import time
 from contextlib import closing
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
+from garage_lite.web.console.auth.second_factor import code_at
 from tests.e2e.client import Answer
 
 PASSWORD = "four quiet rivers l'été"
@@ -14,9 +16,10 @@ class Visitor:
     def __init__(self, node, address="127.0.0.1"):
         self.node, self.address, self.cookie = node, address, ""
 
-    def call(self, method, path, value=None, /, *, form=None, **query):
+    def call(self, method, path, value=None, /, *, form=None, password="", **query):
         host = f"127.0.0.1:{self.node.admin_port}"
         headers = {"Origin": f"http://{host}", "Cookie": self.cookie, "X-Garage-Lite": "1"}
+        headers["X-Garage-Lite-Password"] = quote(password)
         body = value if value is None or isinstance(value, bytes) else json.dumps(value)
         if form is not None:
             body, headers["Content-Type"] = urlencode(form), "application/x-www-form-urlencoded"
@@ -35,6 +38,16 @@ class Visitor:
 
     def log_in(self, name, password=PASSWORD, **more):
         return self.call("POST", "/login", form={"name": name, "password": password, **more})
+
+    def add_factor(self, password=PASSWORD, **more):
+        """Add a new second factor, and return the answer, which has the recovery codes."""
+        secret = self.ask("GET", "/api/second-factor")["secret"]
+        code = code_at(secret, int(time.time()) // 30)
+        fields = {"password": password, "secret": secret, "code": code, **more}
+        return self.call("POST", "/api/second-factor", fields)
+
+    def remove_factor(self, code, password=PASSWORD):
+        return self.call("DELETE", "/api/second-factor", {"password": password, "code": code})
 
     @property
     def status(self):

@@ -4,7 +4,7 @@ node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
@@ -171,6 +171,8 @@ class UpdateHealth(Protocol):
 
 UPDATE_HEALTH: Final[ServiceKey[Lazy[UpdateHealth]]] = ServiceKey()
 DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
+HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()
+"""Returns whether `admin` can log in on this node or on a connected one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,7 +225,8 @@ class AdminContext:
     def accounts(self) -> Accounts:
         from garage_lite.core.store.accounts import Accounts  # Most nodes never need it.
 
-        return Accounts(self.storage, self.catalog, self.keys, self.features)
+        has_node_admin = self.services.find(HAS_NODE_ADMIN)
+        return Accounts(self.storage, self.catalog, self.keys, self.features, has_node_admin)
 
     @property
     def domain(self) -> Domain | None:

@@ -63,6 +63,11 @@ class NodeAccount:
         """Whether a password has been set."""
         return self._password is not None
 
+    async def can_log_in(self) -> bool:
+        """Return whether there is a password that no pending reset is about to remove."""
+        reset = f"{self.directory}/{RESET_NAME}"
+        return self.is_claimed and not await asyncio.to_thread(self._files.exists, reset)
+
     @property
     def password_hash(self) -> str | None:
         return self._password
@@ -175,9 +180,14 @@ class NodeAccount:
             return False
         return await self._hashing().matches(password.encode(), self._password)
 
-    async def set_second_factor(self, factor: SecondFactor | None) -> None:
-        """The change is durable on return. Raises OSError."""
+    async def set_second_factor(self, factor: SecondFactor | None, by: LoginSession) -> None:
+        """Set a factor and end all sessions but `by`, in one write, or remove the factor.
+
+        The change is durable on return. Raises OSError; the other sessions have then ended too.
+        """
         before, self.second_factor = self.second_factor, factor
+        if factor is not None:
+            self._sessions.end_all(keep=by.id)
         try:
             await self._store()
         except OSError:
@@ -200,13 +210,22 @@ class NodeAccount:
         """
         token = self._entropy.token(TOKEN_BYTES)
         self._sessions.begin(token, self._now_s(), address, agent, account, stamp)
+        await self._store_new_session()
+        return token.hex()
+
+    async def continue_session(self, session: LoginSession, stamp: int) -> None:
+        """Let a session outlast the change that gave its account this `login_stamp`. That is as
+        durable as a login. Raises OSError."""
+        self._sessions.set_stamp(session, stamp)
+        await self._store_new_session()
+
+    async def _store_new_session(self) -> None:
         try:
             await self._store()
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
             log.warning("The disk is full, so a restart will end the new console session.")
-        return token.hex()
 
     def session(self, cookie: str) -> LoginSession | None:
         return self._sessions.find(cookie, self._now_s())

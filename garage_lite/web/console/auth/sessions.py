@@ -1,7 +1,8 @@
 """Login sessions of the console. A session token is 32 random bytes, and only its hash is stored.
 
-A session ends after 12 hours without use, after 30 days at the latest, when it is revoked, or when
-the password changes. This module does no I/O; the time is passed as an argument.
+A session ends after 12 hours without use, after 30 days at the latest, when it is revoked, when the
+password changes, or when another session adds a second factor. This module does no I/O; the time is
+passed as an argument.
 """
 
 from __future__ import annotations
@@ -92,9 +93,14 @@ class Sessions:
             del self._sessions[digest]
         return bool(found)
 
-    def end_all(self) -> None:
-        """End the sessions of the node's own administrator."""
-        self._sessions = {digest: s for digest, s in self._sessions.items() if s.account}
+    def end_all(self, *, keep: str = "") -> None:
+        """End the sessions of the node's own administrator, except the one with the id `keep`."""
+        self._sessions = {d: s for d, s in self._sessions.items() if s.account or s.id == keep}
+
+    def set_stamp(self, session: LoginSession, stamp: int) -> None:
+        """Replace the stamp of a session, unless it has been ended."""
+        if (found := self._sessions.get(session.digest)) is not None:
+            self._sessions[session.digest] = replace(found, stamp=stamp)
 
     def active(self, now_s: int) -> list[LoginSession]:
         """Return the valid sessions, most recently used first."""

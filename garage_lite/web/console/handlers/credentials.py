@@ -12,6 +12,7 @@ from garage_lite.core.errors import AccessDenied, Unavailable
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded
 from garage_lite.core.text.normalize import composed, plain
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.auth.account import PASSWORD_PASSES
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
@@ -22,7 +23,8 @@ log = logging.getLogger(__name__)
 
 async def identify(ctx: RequestContext) -> None:
     """Set `session` and `account` from the request's cookie, if that is valid."""
-    session = ctx.console.account.session(ctx.request.cookies.get(SESSION_COOKIE, ""))
+    cookie = ctx.request.cookies.get(SESSION_COOKIE, "")
+    session = ctx.console.account.session(cookie)
     if session is not None and session.account:
         account = ctx.console.last_administrators.get(session.account)
         if account is None or ctx.request.path.split("/")[1] not in ("", "maintenance"):
@@ -32,7 +34,11 @@ async def identify(ctx: RequestContext) -> None:
                 ctx.unverified = error
                 return
             account = ctx.node.admin.catalog.account(session.account)
-        if account is None or not account.is_active or account.login_stamp != session.stamp:
+            # The session may have been continued or ended during that wait.
+            session = ctx.console.account.session(cookie)
+        if session is None or account is None or not account.is_active:
+            return
+        if account.login_stamp not in (session.stamp, ctx.console.next_stamps.get(session.id)):
             return
         ctx.account = account
     ctx.session = session
@@ -57,8 +63,9 @@ class Attempt:
         self._name = folded(unknown[:200] or (account.name if account else NODE_ADMIN))
         self._by_name = console.unknown_name_limiter if unknown else console.name_limiter
         sessions = () if unknown else console.account.sessions(account.id if account else "")
+        stamp = account.login_stamp if account else 0
         # Strangers must not lock people out at home, or where they are logged in already.
-        self._is_known = any(each.address == self._address for each in sessions) or (
+        self._is_known = (self._address, stamp) in ((s.address, s.stamp) for s in sessions) or (
             self._name == NODE_ADMIN and is_local_client(self._address, request.headers)
         )
         self.is_allowed = not self.wait_seconds()
@@ -114,6 +121,41 @@ def second_factor_of(ctx: RequestContext, account: Account | None) -> SecondFact
     if account is None:
         return ctx.console.account.second_factor
     return account.settings.get("second_factor")
+
+
+def wrong_code_text(ctx: RequestContext) -> str:
+    now = format_date(ctx.console.clock.now_ms())
+    return ctx.t("welcome.wrong_code", time=f"{now[:10]} {now[11:16]} UTC")
+
+
+def require_code(ctx: RequestContext, typed: object) -> SecondFactor | None:
+    """Check a code before the user's second factor is removed or replaced, as the login does.
+
+    Return the factor with the code used up, or None if the user has none. Nothing is stored, so a
+    change that fails costs no recovery code. Raises AdminError.
+    """
+    console, factor = ctx.console, second_factor_of(ctx, ctx.account)
+    if factor is None:
+        return None
+    if not typed:
+        raise AdminError("AccessDenied", ctx.t("welcome.code_needed"))
+    attempt = Attempt(ctx, ctx.account)
+    if not attempt.is_allowed:
+        raise AdminError("TooManyRequests", ctx.t("login.wait", n=10))
+    stored, unsaved = console.unsaved_factors.get(ctx.account_id, (None, factor))
+    now_s = console.clock.now_ms() // 1000
+    if (after := after_use(unsaved if stored == factor else factor, str(typed), now_s)) is None:
+        raise AdminError("AccessDenied", wrong_code_text(ctx))
+    attempt.succeeded()
+    return after
+
+
+def refuse_own_reset(ctx: RequestContext, parameters: object) -> None:
+    """Raise AdminError if ResetAccount would remove the user's own second factor without a code."""
+    name = parameters.get("name") if isinstance(parameters, dict) else None
+    is_own = ctx.account is not None and folded(str(name)) == folded(ctx.account.name)
+    if is_own and second_factor_of(ctx, ctx.account) is not None:
+        raise AdminError("AccessDenied", ctx.t("welcome.own_reset"))
 
 
 async def use_code(ctx: RequestContext, account: Account | None, typed: str) -> bool:

@@ -17,7 +17,6 @@ from aiohttp import web
 
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded, typed_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX
 from garage_lite.web.console.handlers.credentials import (
     Attempt,
@@ -25,6 +24,7 @@ from garage_lite.web.console.handlers.credentials import (
     require_accounts,
     second_factor_of,
     use_code,
+    wrong_code_text,
 )
 from garage_lite.web.console.state.context import (
     SESSION_COOKIE,
@@ -93,41 +93,39 @@ async def log_in(ctx: RequestContext) -> web.StreamResponse:
 
 
 def _state_of(ctx: RequestContext, account: Account | None) -> tuple[str, object]:
-    """Return the account's name and the hash of its password."""
+    """Return the account's name, and the credentials whose change ends a login that has begun."""
+    factor = second_factor_of(ctx, account)
+    secret = factor and factor["secret"]
     if account is None:
-        return NODE_ADMIN, ctx.console.account.password_hash
-    return account.name, account.settings.get("password")
+        return NODE_ADMIN, (ctx.console.account.password_hash, secret)
+    return account.name, (account.settings.get("password"), secret)
 
 
 def _new_ticket(ctx: RequestContext, account: Account | None) -> str:
     """Return a token which proves for a few minutes that the password was right."""
-    console, (name, hashed) = ctx.console, _state_of(ctx, account)
+    console, (name, state) = ctx.console, _state_of(ctx, account)
     ticket = console.entropy.token(16).hex()
-    console.pending_logins[name] = ticket, hashed, console.now_s + _TICKET_SECONDS
+    console.pending_logins[name] = ticket, state, console.now_s + _TICKET_SECONDS
     return ticket
 
 
 def _has_ticket(ctx: RequestContext, account: Account | None, given: str) -> bool:
-    name, hashed = _state_of(ctx, account)
+    name, state = _state_of(ctx, account)
     ticket, proven, until_s = ctx.console.pending_logins.get(name, ("", None, -math.inf))
     is_same = hmac.compare_digest(given.encode(), ticket.encode())
-    return is_same and proven == hashed and ctx.console.now_s < until_s
-
-
-def wrong_code_text(ctx: RequestContext) -> str:
-    now = format_date(ctx.console.clock.now_ms())
-    return ctx.t("welcome.wrong_code", time=f"{now[:10]} {now[11:16]} UTC")
+    return is_same and proven == state and ctx.console.now_s < until_s
 
 
 async def start_session(
     ctx: RequestContext, response: web.StreamResponse, account: Account | None = None
 ) -> None:
     """Log the browser in with a new token, ending any session that it had. Raises OSError."""
-    if ctx.session is not None:
-        await ctx.console.account.end_session(ctx.session.id)
+    # Nothing is awaited before the session exists, so that a new second factor can't miss it.
     agent = ctx.request.headers.get("User-Agent", "")
     named = ("", 0) if account is None else (account.id, account.login_stamp)
     token = await ctx.console.account.log_in(ctx.request.remote or "", agent, *named)
+    if ctx.session is not None:
+        await ctx.console.account.end_session(ctx.session.id)
     ctx.session, ctx.account = ctx.console.account.session(token), account
     response.set_cookie(
         SESSION_COOKIE,

@@ -6,8 +6,9 @@ DELETE /api/sessions/<id>   end one session; "all" ends all except the current o
 POST   /api/password        {"old", "new"}: end all sessions and start a new one for the caller
 GET    /api/password-operations   the Admin API operations that need the password again
 GET    /api/second-factor   a new secret, which is not stored yet
-POST   /api/second-factor   {"password", "secret", "code"}: turn it on; returns the recovery codes
-DELETE /api/second-factor   {"password"}
+POST   /api/second-factor   {"password", "secret", "code"}: turn it on and end the other sessions;
+                            returns the recovery codes. Replacing a factor also needs "oldCode".
+DELETE /api/second-factor   {"password", "code"}
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from urllib.parse import quote
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.errors import Unavailable
+from garage_lite.core.model.accounts import Account
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.accounts import account_json
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
@@ -33,12 +36,20 @@ from garage_lite.web.console.auth.second_factor import (
 from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.handlers.credentials import (
     hash_password,
+    require_code,
     require_password,
     second_factor_of,
     typed_password,
+    wrong_code_text,
 )
-from garage_lite.web.console.handlers.login import start_session, wrong_code_text
-from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
+from garage_lite.web.console.handlers.login import start_session
+from garage_lite.web.console.state.context import (
+    SESSION_COOKIE,
+    AccessLevel,
+    RequestContext,
+    Route,
+    as_json,
+)
 
 
 async def show_session(ctx: RequestContext) -> web.StreamResponse:
@@ -101,6 +112,9 @@ async def change_password(ctx: RequestContext) -> web.StreamResponse:
     console, account, fields = ctx.console, ctx.account, await ctx.json()
     old, new = str(fields.get("old", "")), str(fields.get("new", ""))
     await require_password(ctx, old)
+    if console.account.session(ctx.request.cookies.get(SESSION_COOKIE, "")) is None:
+        # A second factor may have ended it during the request, and the new one asks for no code.
+        raise AdminError("AccessDenied", coded("login.no_session", "There is no such session."))
     new = new if account is None else typed_password(new)
     found = password_problem(new, [*console.origin_check.names, ctx.user_name.lower()])
     if found is not None:
@@ -128,25 +142,52 @@ async def add_second_factor(ctx: RequestContext) -> web.StreamResponse:
     secret, codes = str(fields.get("secret")), new_recovery_codes(ctx.console.entropy)
     if not re.fullmatch("[A-Z2-7]{32}", secret):
         raise bad_request(coded("login.secret", "`secret` must be the one that the node offered."))
-    now_s = ctx.console.clock.now_ms() // 1000
+    old, now_s = require_code(ctx, fields.get("oldCode")), ctx.console.clock.now_ms() // 1000
     factor = after_use(new_factor(secret, codes), str(fields.get("code", "")), now_s)
     if factor is None:
         raise bad_request(wrong_code_text(ctx))
+    if old is not None and old["secret"] == secret:  # Only the recovery codes are new.
+        factor["used"] = old["used"] + factor["used"]
     await _set_second_factor(ctx, factor)
     return as_json({"recoveryCodes": codes})
 
 
 async def remove_second_factor(ctx: RequestContext) -> web.StreamResponse:
-    await require_password(ctx, str((await ctx.json()).get("password", "")))
-    await _set_second_factor(ctx, None)
+    fields = await ctx.json()
+    await require_password(ctx, str(fields.get("password", "")))
+    if require_code(ctx, fields.get("code")) is not None:
+        await _set_second_factor(ctx, None)
     return as_json({})
 
 
 async def _set_second_factor(ctx: RequestContext, factor: SecondFactor | None) -> None:
+    assert ctx.session is not None
     if ctx.account is None:
-        await ctx.console.account.set_second_factor(factor)
+        await ctx.console.account.set_second_factor(factor, ctx.session)
+    elif factor is None:
+        await ctx.node.admin.accounts.set_own(ctx.account, second_factor=None)
     else:
-        await ctx.node.admin.accounts.set_own(ctx.account, second_factor=factor)
+        await _add_to_account(ctx, ctx.account, ctx.session, factor)
+
+
+async def _add_to_account(
+    ctx: RequestContext, account: Account, session: LoginSession, factor: SecondFactor
+) -> None:
+    """The change ends all of the account's sessions, so this one gets the new stamp."""
+    console, admin = ctx.console, ctx.node.admin
+    stamp = console.next_stamps[session.id] = account.with_logins_ended().login_stamp
+    try:
+        await admin.accounts.set_own(account, second_factor=factor)
+    except Unavailable:
+        # The change may have taken effect, and the user's app has the secret.
+        now = admin.catalog.account(account.id)
+        if now is not None and now.settings.get("second_factor") == factor:
+            await console.account.continue_session(session, stamp)
+        raise
+    else:
+        await console.account.continue_session(session, stamp)
+    finally:
+        console.next_stamps.pop(session.id, None)
 
 
 ROUTES: Final = (

@@ -121,10 +121,13 @@ class Console:
         self.unknown_name_limiter = LoginRateLimiter(ACCOUNT_TRIES_MAX, str)
         """Separate, so that invented names can't push real ones out."""
         self.pending_logins: dict[str, tuple[str, object, float]] = {}
-        """By name, for a login that waits for its second factor: its ticket, the password's hash
-        and the deadline."""
+        """By name, for a login that waits for its second factor: its ticket, the credentials at
+        its start, and the deadline."""
         self.unsaved_factors: dict[str, tuple[SecondFactor | None, SecondFactor]] = {}
         """By account id, a stored second factor and what it is after the codes used here."""
+        self.next_stamps: dict[str, int] = {}
+        """By id, for a session that is adding a second factor, its account's next `login_stamp`.
+        The page's other requests must not fail while the nodes store the change."""
         self.last_administrators: dict[str, Account] = {}
         """While the node is stopped, those who may follow its repair or a move of its data."""
         self.audit = AuditLog(files, directory, clock)

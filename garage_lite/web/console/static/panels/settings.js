@@ -32,13 +32,13 @@ const PAGES = {
   backups: [Backup, Friends, Kit, TransferLink],
   network: [DomainCard, Addresses, DynamicDns, Bandwidth],
   alerts: [Alerts, NotificationTargets],
-  security: [UserName, Password, SecondFactor, Sessions, NewBuckets, ClusterKey, Audit],
+  security: [UserName, Password, Logins, NewBuckets, ClusterKey, Audit],
   system: [Appearance, AutoUpdate, Update, Host, Maintenance, About],
 };
 
 export function Panel({ parts, query }) {
   if (!user.administrator) return html`<header class="stack"><${Title}>${t("shell.settings")}<//><${UserName} /></header>
-    <div class="stack narrow"><${Password} /><${SecondFactor} /><${Sessions} /><${Appearance} /></div>`;
+    <div class="stack narrow"><${Password} /><${Logins} /><${Appearance} /></div>`;
   if (parts[0] === "domain") return html`<${DomainScreen} />`;
   if (parts[0] === "backup") return html`<${BackupBrowser} query=${query} />`;
   const page = pageOf(PAGES, parts[0]);
@@ -89,8 +89,13 @@ function Password() {
       <${Field} label=${t("settings.password_new")} hint=${t("settings.password_rule")} name="password" type="password" required minlength="10" autocomplete="new-password" /><//>`}</section>`;
 }
 
-function Sessions() {
+/** Adding a second factor ends the other sessions, so their list is loaded again. */
+function Logins() {
   const result = useQuery(() => request("/api/sessions"), []);
+  return html`<${SecondFactor} added=${result.reload} /><${Sessions} result=${result} />`;
+}
+
+function Sessions({ result }) {
   const end = (id) => reloadAfter(request(`/api/sessions/${id}`, { method: "DELETE" }), result.reload, t("sessions.ended"));
   return html`<section class="card stack"><div><h2>${t("sessions.title")}</h2><p class="hint">${t("sessions.hint")}</p></div>
     <${QueryResult} result=${result}>${(sessions) => html`<ul class="names">${sessions.map((session) => html`<li key=${session.id}>

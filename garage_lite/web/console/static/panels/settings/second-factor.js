@@ -11,7 +11,7 @@ import { html, useState } from "../../view.js";
 
 const PATH = "/api/second-factor";
 
-export function SecondFactor() {
+export function SecondFactor({ added }) {
   const [dialog, setDialog] = useState(null);
   const [codes, setCodes] = useState(null);
   const action = user.recoveryCodes === null ? "add" : "remove";
@@ -20,6 +20,7 @@ export function SecondFactor() {
     const { recoveryCodes } = await request(PATH, { body });
     user.recoveryCodes = recoveryCodes.length;
     setCodes(recoveryCodes.join("\n"));
+    added();
   };
   const remove = async (body) => {
     await request(PATH, { method: "DELETE", body });
@@ -30,7 +31,8 @@ export function SecondFactor() {
     <button class="button" onClick=${() => setDialog(action)}>${t(`factor.${action}`)}</button>
     ${dialog === "add" && html`<${FormDialog} title=${t("factor.add")} action=${t("save")} close=${close} submit=${add}><${Secret} />
       <${Field} label=${t("welcome.code")} name="code" required inputmode="numeric" autocomplete="one-time-code" /><${Password} autofocus=${false} /><//>`}
-    ${dialog === "remove" && html`<${FormDialog} title=${t("factor.title")} action=${t("factor.remove")} danger close=${close} submit=${remove}><${Password} /><//>`}
+    ${dialog === "remove" && html`<${FormDialog} title=${t("factor.title")} action=${t("factor.remove")} danger close=${close} submit=${remove}><${Password} />
+      <${Field} label=${t("welcome.code")} hint=${t("welcome.code_hint")} name="code" required autocomplete="one-time-code" spellcheck=${false} /><//>`}
     ${codes && html`<${Dialog} title=${t("factor.codes")} close=${() => setCodes(null)}><p>${t("factor.codes_hint")}</p><pre>${codes}</pre>
       <div class="actions"><button class="button" onClick=${() => saveFile("garage-lite-recovery-codes.txt", `${codes}\n`)}>${t("download")}</button>
         <button class="button primary" onClick=${() => setCodes(null)}>${t("done")}</button></div><//>`}</section>`;
