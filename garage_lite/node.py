@@ -62,6 +62,7 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.layout.takeover import is_alone, taken_over
 from garage_lite.core.limits import LOG_FILE_BYTES
+from garage_lite.core.model.host_names import NodeHosts, normal_host
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import NodeKey
@@ -72,6 +73,7 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.host_names import HostNames, HostRecords
 from garage_lite.core.store.k2v.service import K2v
 from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
@@ -282,7 +284,7 @@ async def _start_services(
         uploads=uploads,
         copies=Copies(storage, objects, uploads),
         listing=Listing(tables),
-        buckets=_buckets(config, storage, catalog, k2v, replicas, features),
+        buckets=_buckets(config, storage, catalog, k2v, replicas, features, sync.cluster),
         keys=AccessKeys(tables, catalog, clock, entropy),
         k2v=k2v,
     )
@@ -295,8 +297,13 @@ def _buckets(
     k2v: K2v,
     replicas: BucketFlush,
     features: FeatureGate,
+    cluster: Cluster,
 ) -> Buckets:
     tables, clock, entropy = storage.tables, storage.clock, storage.entropy
+    own = NodeHosts(
+        web_root=None if config.s3_web is None else normal_host(config.s3_web.root_domain),
+        s3_root=normal_host(config.s3_api.root_domain),
+    )
     return Buckets(
         tables,
         clock,
@@ -306,6 +313,7 @@ def _buckets(
         replicas=replicas,
         features=features,
         initial_documents=lambda: new_bucket_documents(catalog.setting),
+        hosts=HostNames(own, HostRecords(tables, catalog, cluster)),
     )
 
 

@@ -110,6 +110,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "cli.local.privileged",
         "core.net.rpc.sockets",
         "server.admin_context",
+        "server.host_names",
         "server.main",
         "systemd",
         "web.http.server",

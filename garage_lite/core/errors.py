@@ -14,7 +14,7 @@ program.
                             UploadsInProgress AliasTaken KeyAlreadyExists OperationAborted
                             Fenced (GivenUp) VersioningChanged InvalidBucketState
         PreconditionFailed
-        BadRequest          InvalidArgument InvalidName InvalidPart InvalidPartOrder
+        BadRequest          InvalidArgument InvalidName (HostNameTaken) InvalidPart InvalidPartOrder
                             EntityTooSmall EntityTooLarge InvalidRange KeyTooLong InvalidToken
                             InvalidTag NotAllowedHere NotImplementedHere HeadersTooLarge
                             UpdateRefused (UpdateLacksSpace) InvalidRetentionPeriod
@@ -194,6 +194,10 @@ class InvalidRetentionPeriod(InvalidArgument):
 
 class InvalidName(BadRequest):
     """The specified bucket is not valid."""
+
+
+class HostNameTaken(InvalidName):
+    """The bucket's name leads to a host name that is not free."""
 
 
 class InvalidPart(BadRequest):

@@ -3,6 +3,7 @@
 main              startup, signal handling and graceful shutdown
 listeners         opens and drains the admin, console, S3, website and K2V listeners
 https             opens ports 443 and 80 for a node that has a domain
+host_names        gives the store and the other nodes this node's host names
 admin_context     builds the context of the admin operations
 transfers         connects imports and mirrors to the node
 auto_update       connects the automatic updates to the node

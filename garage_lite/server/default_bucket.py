@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, Unavailable
+from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, HostNameTaken, Unavailable
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.core.tasks import in_background
@@ -85,8 +85,12 @@ async def _create(
             log.warning("%s", warning)
     if bucket_name is None:
         return
-    with contextlib.suppress(BucketAlreadyExists):
-        await node.buckets.create(global_alias=bucket_name)
+    try:
+        with contextlib.suppress(BucketAlreadyExists):
+            await node.buckets.create(global_alias=bucket_name)
+    except HostNameTaken as error:  # Only a running node lets the owner free the name.
+        log.error("The default bucket %s can't be created: %s", bucket_name, error.message)
+        return
     bucket = await node.catalog.find(bucket_name)
     if bucket.permissions_of(key_id) != Permission.ALL:
         await node.buckets.allow(bucket.id, key_id, Permission.ALL)

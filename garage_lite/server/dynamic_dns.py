@@ -39,6 +39,12 @@ def add_dynamic_dns(
         return await DynamicDns(runner, JobFiles(files, directory), clock, network).start()
 
     service = Lazy(load, lambda: files.exists(directory) and bool(files.names(directory)))
+
+    def names() -> list[str]:
+        settings = service.loaded and service.loaded.settings
+        return [settings.name] if settings else []
+
+    node.buckets.hosts.name_sources.append(names)
     admin.services.add(DYNAMIC_DNS, service)
     admin.services.add(DYNAMIC_DNS_HEALTH, service)
     return service.running(lambda loaded: loaded.stop())

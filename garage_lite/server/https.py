@@ -63,8 +63,9 @@ async def start_https(
     platform, ports = node.platform, PublicPorts(node, consoles, services)
     directory = f"{consoles.console.account.directory}/{HTTPS_DIRECTORY}"
     runner, files, clock = node.workers.runner, platform.files, platform.clock
+    entropy, hosts = platform.entropy, node.buckets.hosts
     service = HttpsService(
-        runner, directory, files, clock, platform.entropy, node.catalog, ports, environment()
+        runner, directory, files, clock, entropy, node.catalog, ports, environment(), hosts
     )
     await service.start()
     return service
@@ -84,7 +85,7 @@ class PublicPorts:
         own = (self._config.http_bind_addr.port, self._config.bind_addr.port)
         mapped = own if own == (HTTP_PORT, self.public_port) else ()
         self.forwarding = WebPortForwarding(RouterFinder(node).ipv4, mapped)
-        self._hosts = PublicHosts("", node.catalog)
+        self._hosts = PublicHosts("", node.catalog, node.buckets.hosts)
         self._router: HostRouter | None = None
         self._https: HttpListener | None = None
         self._console_server: BoundedServer | None = None
@@ -103,7 +104,7 @@ class PublicPorts:
     def use_domain(self, domain: str) -> None:
         self.restrict_http_port()
         if domain != self._hosts.domain:
-            self._hosts = PublicHosts(domain, self._node.catalog)
+            self._hosts = PublicHosts(domain, self._node.catalog, self._node.buckets.hosts)
             if self._router is not None:
                 self._router.hosts = self._hosts
                 self._router.service, self._router.sites.service = self._new_services()
@@ -115,7 +116,7 @@ class PublicPorts:
         )
         return (
             instrument(S3Service(replace(s3, settings=settings)), "api_s3"),
-            instrument(SiteService(replace(sites, alias_of=self._hosts.alias_of)), "web"),
+            instrument(SiteService(replace(sites, aliases_of=self._hosts.aliases_of)), "web"),
         )
 
     async def open(self, service: HttpsService) -> None:

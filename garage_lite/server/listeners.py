@@ -115,10 +115,9 @@ async def open_listeners(
         node.cluster.endpoints.serve(HTTPS_PEER, partial(answer_peer, https))
         node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
-        name, node_platform = node.key.node.hex()[:16], node.platform
-        spans = await stop.enter_async_context(
-            tracing(config.admin.trace_sink, name, node_platform.clock, node_platform.entropy)
-        )
+        name, clock, entropy = node.key.node.hex()[:16], node.platform.clock, node.platform.entropy
+        traced = tracing(config.admin.trace_sink, name, clock, entropy)
+        spans = await stop.enter_async_context(traced)
         if spans is not None:
             node.cluster.endpoints.enable_tracing(spans.tracer)
         measured = _measured(node, node_status, spans)
@@ -341,6 +340,7 @@ def _site_context(node: Node) -> SiteContext:
         trusted_proxies=node.config.trusted_proxies,
         host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
         has_layout=lambda: node.layout.ready,
+        rules=node.buckets.hosts.rules,
     )
 
 

@@ -42,6 +42,7 @@ from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
+from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
 from garage_lite.system import (
     SystemClock,
@@ -235,6 +236,7 @@ async def serving(
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))
         async with (
+            host_names(node, console_listeners),
             prepared(node),
             _monitored_clock(node, clocks),
             _bounded_heap(),

@@ -49,6 +49,9 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     if bucket.get("websiteCacheSeconds"):
         rows.append(("  cache time:", f"{bucket['websiteCacheSeconds']} s"))
     rows += [("  address:", url) for url in bucket.get("websiteUrls", [])]
+    for each in bucket.get("websiteConflicts", []):
+        holder = f"the bucket {each['heldBy']}" if each["heldBy"] else "the server"
+        rows.append(("  not served at:", f"{each['host']}, which belongs to {holder}"))
     rows += _quotas(bucket["quotas"])
     if bucket.get("versioning"):
         rows += [("",), ("Versioning:", bucket["versioning"].lower())]

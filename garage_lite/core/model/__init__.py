@@ -21,6 +21,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     policy         the stored form of a bucket policy
     access/        bucket policies, public access blocks and ACLs
     website        website configuration and request routing
+    host_names     which bucket a host name belongs to
     freshness      how long a website may serve an object from a cache
     setting_json   the JSON forms of website, CORS, lifecycle and notification settings
     notifications/ rules and queued events of event notifications

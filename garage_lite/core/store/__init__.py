@@ -4,6 +4,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     buckets         create and delete buckets; aliases, permissions and configuration
     bucket_settings the table of a bucket's settings
     bucket_config   validate and change those settings
+    host_names      the host names of all nodes, and the website that serves one
     access_keys     create, import, update and delete access keys
     accounts        create, change, invite and delete accounts
     admin_tokens    create, verify, update and delete admin tokens

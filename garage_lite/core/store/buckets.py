@@ -9,9 +9,11 @@ Permissions are those of access keys on buckets. The caller must authorize the r
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -23,6 +25,7 @@ from garage_lite.core.errors import (
     BucketAlreadyExists,
     BucketAlreadyOwned,
     BucketNotEmpty,
+    HostNameTaken,
     NoSuchAccessKey,
     NoSuchBucket,
     NoSuchUpload,
@@ -34,6 +37,7 @@ from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import IGNORE_LEADING_SLASH
 from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.host_names import Claim
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     default_retention,
@@ -61,6 +65,7 @@ from garage_lite.core.store.bucket_settings import (
     NEEDS,
     OBJECT_LOCK,
     VERSIONING,
+    WEBSITE,
     stored_register,
     with_stored,
 )
@@ -75,6 +80,7 @@ from garage_lite.core.store.catalog.bucket_rows import (
     local_aliases_of,
     local_target,
     stored_bucket,
+    stored_claim,
     stored_key,
     target_of,
     with_alias,
@@ -86,6 +92,7 @@ from garage_lite.core.store.catalog.bucket_rows import (
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.store.catalog.versioning import make_versioning_permanent, set_versioning
+from garage_lite.core.store.host_names import HostNames
 from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.quotas import read_counters
@@ -97,6 +104,8 @@ to each replica before it responds."""
 _DELETE_TRIES_MAX: Final = 5
 """The remains of an aborted upload are cleaned up in the background, which changes the bucket's
 counters. The deletion is then retried."""
+_CLAIM_TRIES_MAX: Final = 6
+_CLAIM_PAUSE_MS_MAX: Final = 4000
 
 
 class _BeingWritten(BucketNotEmpty):
@@ -121,7 +130,8 @@ class Buckets:
     """All changes to buckets and their aliases. Each change is durable on return.
 
     Reads are served by `catalog/cache.py`. All methods raise NoSuchBucket or NoSuchAccessKey if the
-    bucket or key does not exist.
+    bucket or key does not exist. Those that add a global alias raise HostNameTaken, a kind of
+    InvalidName, if it leads to a host that is not free; `by_member` selects the stricter rule.
     """
 
     def __init__(
@@ -135,12 +145,14 @@ class Buckets:
         features: FeatureGate,
         initial_documents: Callable[[], Mapping[str, Any]],
         allow_punycode: bool = False,
+        hosts: HostNames | None = None,
     ) -> None:
         """`replicas` may be None only on a node that has no peers.
 
         `initial_documents` returns the `Bucket.documents` of a new bucket.
         """
         self.features = features
+        self.hosts = hosts or HostNames()
         self._initial_documents = initial_documents
         self._replicas = replicas
         self._tables = tables
@@ -150,7 +162,7 @@ class Buckets:
         self._allow_punycode = allow_punycode
 
     async def create_by_key(
-        self, name: str, access_key_id: str, *, object_lock: bool = False
+        self, name: str, access_key_id: str, *, object_lock: bool = False, by_member: bool = False
     ) -> BucketId:
         """Create a bucket for S3's CreateBucket, if the global name is free.
 
@@ -161,9 +173,8 @@ class Buckets:
         BucketAlreadyExists, or AccessDenied (the key may not create buckets).
         """
         check_bucket_name(name, allow_punycode=self._allow_punycode)
-        new = self._new_bucket(object_lock)
 
-        def edit(view: View, stamp: int) -> list[Update]:
+        def edit(new: Bucket, view: View, stamp: int) -> list[Update]:
             key = stored_key(view, access_key_id)
             taken = target_of(view, name, key)
             if taken is not None:
@@ -174,8 +185,7 @@ class Buckets:
             bucket = with_permissions(with_alias(new, name, stamp), key, Permission.ALL, stamp)
             return [bucket_update(bucket), alias_update(view, name, new.id, stamp)]
 
-        await write_edit(self._tables, edit, new=True)
-        return new.id
+        return await self._create(edit, name, object_lock, by_member=by_member, is_unused=True)
 
     async def create(
         self,
@@ -184,6 +194,7 @@ class Buckets:
         local_alias: LocalAlias | None = None,
         object_lock: bool = False,
         account: str = "",
+        by_member: bool = False,
     ) -> BucketId:
         """Create a bucket for an operator, with or without aliases. The account with the id
         `account` becomes its owner, and it counts against that account's quota.
@@ -194,9 +205,8 @@ class Buckets:
         for name in (global_alias, local_alias.name if local_alias else None):
             if name is not None:
                 check_bucket_name(name, allow_punycode=self._allow_punycode)
-        new = self._new_bucket(object_lock)
 
-        def edit(view: View, stamp: int) -> list[Update]:
+        def edit(new: Bucket, view: View, stamp: int) -> list[Update]:
             bucket, updates = new, []
             if global_alias is not None:
                 if global_target(view, global_alias) is not None:
@@ -216,8 +226,69 @@ class Buckets:
             return [bucket_update(bucket), *updates]
 
         # A local alias shadows a global alias of the same name, which other nodes may already know.
-        await write_edit(self._tables, edit, new=local_alias is None and not account)
-        return new.id
+        is_unused = local_alias is None and not account
+        return await self._create(
+            edit, global_alias, object_lock, by_member=by_member, is_unused=is_unused
+        )
+
+    async def _create(
+        self,
+        rows: Callable[[Bucket, View, int], list[Update]],
+        name: str | None,
+        object_lock: bool,
+        *,
+        by_member: bool,
+        is_unused: bool,
+    ) -> BucketId:
+        """Store the `rows` of a new bucket. `is_unused` is the option `new` of `write_edit`."""
+
+        async def write() -> BucketId | None:
+            new = self._new_bucket(object_lock)
+
+            def edit(view: View, stamp: int) -> list[Update]:
+                updates = rows(new, view, stamp)
+                self._check_alias(view, new, name, by_member)
+                return updates
+
+            await write_edit(self._tables, edit, new=is_unused)
+            is_kept = await self._stands(lambda view: self._check_alias(view, new, name, by_member))
+            if not is_kept:
+                await self.delete(new.id)
+            return new.id if is_kept else None
+
+        return await self._until_claimed(write)
+
+    def _check_alias(self, view: View, bucket: Bucket, name: str | None, by_member: bool) -> None:
+        if name is not None:
+            rules, claims = self.hosts.rules_for_changes(), partial(stored_claim, view)
+            rules.check_alias(Claim.of(name, 0, bucket), claims, by_member=by_member)
+
+    async def _stands(self, check: Callable[[View], None]) -> bool:
+        """Return whether a write that claimed host names still passes its check.
+
+        Paxos decides each alias alone, so two nodes can claim one host at once under two names.
+        At least one of them sees the other here, takes its write back and tries again.
+        """
+        if self._tables.single_node or not self.hosts.rules().has_roots:
+            return True
+        await self._tables.settings.refresh()
+        try:
+            check(self._tables.latest())
+        except (HostNameTaken, NotAllowedHere):
+            return False
+        return True
+
+    async def _until_claimed(self, write: Callable[[], Awaitable[BucketId | None]]) -> BucketId:
+        """Repeat a write that returns None if it was taken back. The repetition succeeds, or is
+        refused because the other claim stands. A random pause separates two that were taken back.
+        """
+        started_ms = self._clock.monotonic_ms()
+        for _ in range(_CLAIM_TRIES_MAX):
+            if (bucket_id := await write()) is not None:
+                return bucket_id
+            longest_ms = min(2 * (self._clock.monotonic_ms() - started_ms), _CLAIM_PAUSE_MS_MAX)
+            await asyncio.sleep(self._entropy.token(1)[0] / 255 * longest_ms / 1000)
+        raise OperationAborted
 
     def _new_bucket(self, object_lock: bool) -> Bucket:
         bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
@@ -302,19 +373,38 @@ class Buckets:
 
     # --- aliases
 
-    async def add_alias(self, bucket_id: BucketId, name: str) -> None:
+    async def add_alias(self, bucket_id: BucketId, name: str, *, by_member: bool = False) -> None:
         """Add a global alias. Raises InvalidName, or AliasTaken if it points to another bucket."""
         check_bucket_name(name, allow_punycode=self._allow_punycode)
+        is_new = False
+
+        def check(view: View) -> None:
+            self._check_alias(view, stored_bucket(view, bucket_id), name, by_member)
 
         def edit(view: View, stamp: int) -> list[Update]:
+            nonlocal is_new
             bucket = stored_bucket(view, bucket_id)
             taken = global_target(view, name)
             if taken is not None and taken.id != bucket_id:
                 raise AliasTaken(f"The name {name} is already used by another bucket.")
-            alias = alias_update(view, name, bucket_id, stamp)
+            if is_new := taken is None:
+                check(view)
+            # An alias that is added again keeps its age, which decides who holds a host.
+            alias = alias_update(view, name, bucket_id, stamp if is_new else 0)
             return [bucket_update(with_alias(bucket, name, stamp)), alias]
 
-        await write_edit(self._tables, edit)
+        def undo(view: View, stamp: int) -> list[Update]:
+            bucket = without_alias(stored_bucket(view, bucket_id), name, stamp)
+            return [bucket_update(bucket), alias_update(view, name, None, stamp)]
+
+        async def write() -> BucketId | None:
+            await write_edit(self._tables, edit)
+            if is_new and not await self._stands(check):
+                await write_edit(self._tables, undo)
+                return None
+            return bucket_id
+
+        await self._until_claimed(write)
 
     async def remove_alias(self, bucket_id: BucketId, name: str) -> None:
         """Remove a global alias. Raises NotAllowedHere if it is not an alias of the bucket, or is
@@ -406,6 +496,7 @@ class Buckets:
 
         Raises NotAllowedHere if a node does not support a value. Features that the setting needs
         in `edited_from` are not required again, so that a part of a setting can always be removed.
+        Also raises it if the bucket would become a website whose host is not free.
         """
         if VERSIONING.name in settings or OBJECT_LOCK.name in settings:
             raise AssertionError("versioning and Object Lock have methods of their own")
@@ -414,9 +505,17 @@ class Buckets:
             self.require_features(name, stored, before)
         if settings.get(IGNORE_LEADING_SLASH):
             await self._require_no_leading_slash(bucket_id)
+        publishes = False
+
+        def check(view: View) -> None:
+            bucket = stored_bucket(view, bucket_id)
+            self.hosts.rules().check_publishing(bucket, partial(stored_claim, view))
 
         def edit(view: View, stamp: int) -> list[Update]:
+            nonlocal publishes
             bucket = stored_bucket(view, bucket_id)
+            if publishes := settings.get(WEBSITE.name) is not None and bucket.website.value is None:
+                check(view)
             # The change may remove what makes the bucket a vault, or add it.
             changed = with_vault_recorded(bucket, stamp)
             for name, stored in settings.items():
@@ -427,7 +526,14 @@ class Buckets:
                 check_default(changed, default_retention(changed))
             return [bucket_update(with_vault_recorded(changed, stamp))]
 
-        await write_edit(self._tables, edit)
+        async def write() -> BucketId | None:
+            await write_edit(self._tables, edit)
+            if publishes and not await self._stands(check):
+                await self.configure(bucket_id, {WEBSITE.name: None})
+                return None
+            return bucket_id
+
+        await self._until_claimed(write)
 
     async def _require_no_leading_slash(self, bucket_id: BucketId) -> None:
         page = await Listing(self._tables).versions(bucket_id, prefix=b"/", limit=1)

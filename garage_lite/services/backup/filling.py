@@ -63,7 +63,8 @@ _BATCH_BLOCKS: Final = 256
 """How many blocks share one sync of the packs and one WAL record."""
 _ROW_OVERHEAD_BYTES: Final = 16
 _MEMBER_SETTINGS: Final = tuple(
-    catalog_row(Table.SETTING, name) for name in (b"events:", b"recovery-kits", b"router-ports")
+    catalog_row(Table.SETTING, name)
+    for name in (b"events:", b"hosts:", b"recovery-kits", b"router-ports")
 )
 """The beginnings of the settings that describe a cluster's members."""
 _KEPT_STATE: Final = frozenset(map(state_row, (RUNNING_TIME, *STATE_NAMES)))

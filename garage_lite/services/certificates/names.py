@@ -5,6 +5,8 @@
     BUCKET.DOMAIN    the bucket's website, or the S3 API in virtual-hosted style
     any other name   the website of the bucket that has this name
 
+core/model/host_names.py decides between two buckets whose names lead to one host.
+
 Each name has its own certificate, so that a name that fails does not block the others. With DNS-01,
 one wildcard certificate covers the names directly under the domain.
 """
@@ -14,37 +16,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from garage_lite.services.certificates.settings import DNS_01, HttpsSettings, is_domain
+from garage_lite.core.model.host_names import console_host, site_host
+from garage_lite.services.certificates.settings import DNS_01, HttpsSettings
 
 CERTIFICATES_MAX: Final = 50
 """Bounds the memory, and the orders that a key can cause by creating website buckets."""
-_PRIVATE_SUFFIXES: Final = (
-    ".local",
-    ".localhost",
-    ".lan",
-    ".home",
-    ".internal",
-    ".arpa",
-    ".localdomain",
-    ".fritz.box",
-    ".ts.net",
-)
-
-
-def console_host(domain: str) -> str:
-    return f"console.{domain}"
-
-
-def site_host(domain: str, alias: str) -> str | None:
-    """Return the public name of a website bucket, or None if it can have none."""
-    host = alias if "." in alias else f"{alias}.{domain}"
-    if host in (domain, console_host(domain)) or not is_domain(host):
-        return None
-    return host if is_under(host, domain) or not host.endswith(_PRIVATE_SUFFIXES) else None
-
-
-def is_under(host: str, domain: str) -> bool:
-    return host == domain or host.endswith(f".{domain}")
 
 
 def wildcard_of(host: str) -> str:

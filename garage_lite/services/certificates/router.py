@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from garage_lite.core.errors import BadRequest, NoSuchBucket
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.errors import BadRequest
+from garage_lite.core.model.host_names import console_host, is_under, public_aliases, without_root
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.services.certificates.names import console_host, is_under, site_host
+from garage_lite.core.store.host_names import HostNames, site_at
 from garage_lite.web.http.middleware import Endpoint, Service
 from garage_lite.web.http.request import HttpExchange, SentResponse
 from garage_lite.web.site.host import domain_of
@@ -29,29 +29,20 @@ def host_of(authority: str) -> str:
 class PublicHosts:
     """Finds the buckets behind the public host names of one domain."""
 
-    def __init__(self, domain: str, catalog: CatalogCache) -> None:
+    def __init__(self, domain: str, catalog: CatalogCache, names: HostNames) -> None:
         self.domain = domain
         self.console = console_host(domain)
-        self._catalog = catalog
+        self._catalog, self._names = catalog, names
 
-    def _bucket(self, alias: str) -> Bucket | None:
-        try:
-            return self._catalog.resolve(alias)
-        except NoSuchBucket:
-            return None
+    def aliases_of(self, host: str) -> list[str]:
+        """Return the aliases of the buckets whose website the host could be."""
+        return public_aliases(self.domain, host)
 
-    def _is_website(self, alias: str) -> bool:
-        bucket = self._bucket(alias)
-        return bucket is not None and bucket.website.value is not None
-
-    def alias_of(self, host: str) -> str:
-        """Return the alias of the bucket whose website the host would be, or ""."""
-        short = host.removesuffix(f".{self.domain}")
-        alias = host if "." in short or self._is_website(host) else short
-        return alias if site_host(self.domain, alias) == host else ""
+    def _is_website(self, host: str) -> bool:
+        return site_at(self._catalog, self._names.rules(), host, self.aliases_of(host)) is not None
 
     def is_public(self, host: str) -> bool:
-        return is_under(host, self.domain) or self._is_website(self.alias_of(host))
+        return is_under(host, self.domain) or self._is_website(host)
 
     def is_for_s3(self, exchange: HttpExchange) -> bool:
         host = host_of(exchange.headers.get("Host", ""))
@@ -65,9 +56,9 @@ class PublicHosts:
             or _PRESIGNED.search(exchange.target)
         ):
             return True
-        if self._is_website(self.alias_of(host)):
+        if self._is_website(host):
             return False
-        return self._bucket(host.removesuffix(f".{self.domain}")) is not None
+        return self._catalog.claim(without_root(host, self.domain)) is not None
 
 
 class HostRouter(Endpoint):

@@ -17,9 +17,11 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
-from garage_lite.core.errors import BadRequest, ConfigError, DataDirError
+from garage_lite.core.errors import BadRequest, ConfigError, DataDirError, GarageLiteError
+from garage_lite.core.model.host_names import HostConflict, console_host, is_under, site_host
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.host_names import HostNames, all_conflicts
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -53,6 +55,7 @@ RENEWAL_INFO_MS: Final = 6 * HOUR_MS
 PEER_POLL_SECONDS: Final = 2.0
 PEER_WAIT_MS: Final = 2 * HOUR_MS
 """The longest wait for another node's order."""
+_UNREADABLE: Final = (OSError, ValueError, TypeError, AttributeError, BadRequest)
 
 
 class Ports(Protocol):
@@ -91,6 +94,19 @@ class CertificateStatus(NamedTuple):
     """Whether an order is running or waiting for its turn."""
 
 
+def _read_settings(path: Path) -> HttpsSettings:
+    """Raises one of _UNREADABLE."""
+    return validated(HttpsSettings(**json.loads(path.read_bytes())))
+
+
+def saved_domain(directory: str) -> str:
+    """Return the domain that the service will start with, or "". It blocks."""
+    try:
+        return _read_settings(Path(directory) / SETTINGS_NAME).domain
+    except _UNREADABLE:  # The service reports that when it starts.
+        return ""
+
+
 class HttpsService:
     def __init__(
         self,
@@ -102,7 +118,9 @@ class HttpsService:
         catalog: CatalogCache,
         ports: Ports,
         environ: Mapping[str, str],
+        hosts: HostNames | None = None,
     ) -> None:
+        self._hosts = hosts or HostNames()
         self._directory = Path(directory).absolute()
         self._files, self._clock, self._catalog, self.ports = files, clock, catalog, ports
         self.settings: HttpsSettings | None = None
@@ -135,10 +153,10 @@ class HttpsService:
     def _load(self) -> None:
         path = self._directory / SETTINGS_NAME
         try:
-            self.settings = validated(HttpsSettings(**json.loads(path.read_bytes())))
+            self.settings = _read_settings(path)
         except FileNotFoundError:
             pass
-        except (OSError, ValueError, TypeError, AttributeError, BadRequest) as error:
+        except _UNREADABLE as error:
             self._load_error = f"{path} can't be read ({error}). Set the domain again."
             log.error("%s", self._load_error)
 
@@ -160,6 +178,8 @@ class HttpsService:
             except OSError as error:
                 raise self._write_error(error) from error
             finally:
+                domain = "" if self.settings is None else self.settings.domain
+                self._hosts.own = self._hosts.own._replace(domain=domain)
                 if self.settings is not None and not self._is_stopped:
                     self.ports.use_domain(self.settings.domain)
                     self._reopen_ms = self._clock.monotonic_ms() + REOPEN_MS
@@ -198,11 +218,19 @@ class HttpsService:
         if pem and not await asyncio.to_thread(is_certificate_bundle, pem):
             raise BadRequest("The CA certificate must be a certificate in PEM format, with no key.")
         await self._require_support(edited())
+        self._hosts.check_domain(self._catalog, edited().domain)
         async with self._paused():
             settings = edited()
             await asyncio.to_thread(self._save, settings)
             self.settings, self._load_error = settings, None
             self._make_due(force=False)
+        await self._share_domain()
+
+    async def _share_domain(self) -> None:
+        try:
+            await self._hosts.share()
+        except GarageLiteError as error:
+            log.warning("The other nodes will learn of the domain later: %s", error.message)
 
     async def _require_support(self, new: HttpsSettings) -> None:
         """Refuse what the installed lego can't do, unless it is set already. Raises BadRequest."""
@@ -251,6 +279,7 @@ class HttpsService:
             await self.monitor.clear()
             await self.store.clear()
             await asyncio.to_thread(remove_tree, self._directory / "lego")
+        await self._share_domain()
 
     async def retry(self, *, force: bool) -> None:
         """Retry now what has failed, or with `force` order everything again. Raises BadRequest."""
@@ -280,12 +309,17 @@ class HttpsService:
         if self.settings is None:
             return []
         buckets = [each for each in self._catalog.buckets() if each.website.value is not None]
+        lost = {(each.alias, each.host) for each in self._conflicts()}
         return [
             (alias, host)
             for bucket in sorted(buckets, key=lambda each: each.created_ms)
             for alias, is_set in bucket.aliases.items()
-            if is_set and (host := names.site_host(self.settings.domain, alias))
+            if is_set and (host := site_host(self.settings.domain, alias))
+            if (alias, host) not in lost
         ]
+
+    def _conflicts(self) -> list[HostConflict]:
+        return all_conflicts(self._catalog, self._hosts.rules())
 
     def public_websites(self) -> list[dict[str, str | None]] | None:
         """Return the websites with their addresses, or None if no domain is set."""
@@ -314,6 +348,7 @@ class HttpsService:
         """Return what is wrong, apart from single certificates."""
         found = [self._load_error, self.ports.https_error, self.ports.http_error]
         found.append(self.monitor.history.alert)
+        found += [each.text for each in self._conflicts()[:ALERTS_MAX]]
         if (excess := len(self._wanted()) - names.CERTIFICATES_MAX) > 0:
             found.append(
                 f"A node keeps at most {names.CERTIFICATES_MAX} certificates. Website names"
@@ -328,7 +363,7 @@ class HttpsService:
         if alert := self.monitor.history.alert:
             found.append(("dns", alert))
         domain = "" if self.settings is None else self.settings.domain
-        essential = (domain, f"*.{domain}", names.console_host(domain))
+        essential = (domain, f"*.{domain}", console_host(domain))
         found += [
             (each.name, each.record.alert_text(each.name, self._clock.now_ms()))
             for each in self.certificates()
@@ -349,7 +384,9 @@ class HttpsService:
     def site_url(self, alias: str) -> str | None:
         if self.settings is None:
             return None
-        return self.url(names.site_host(self.settings.domain, alias))
+        host = site_host(self.settings.domain, alias)
+        lost = self._hosts.rules().conflicts([alias], self._catalog.claim)
+        return None if any(each.host == host for each in lost) else self.url(host)
 
     def console_url(self) -> str | None:
         return self.url(self.console_host)
@@ -359,7 +396,7 @@ class HttpsService:
         """The console's public name, if the owner has asked for one."""
         if self.settings is None or not self.settings.public_console:
             return None
-        return names.console_host(self.settings.domain)
+        return console_host(self.settings.domain)
 
     # --- orders
 
@@ -457,7 +494,7 @@ class HttpsService:
             return await self.lego.obtain(settings, name, DNS_01)
         except OrderFailed as first:
             is_final = first.is_local or first.is_rate_limited or http_error
-            if is_final or names.is_under(name, settings.domain):
+            if is_final or is_under(name, settings.domain):
                 raise
             try:
                 return await self.lego.obtain(settings, name, HTTP_01)

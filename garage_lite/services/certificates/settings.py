@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import BadRequest
+from garage_lite.core.model.host_names import LABEL, is_domain
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.services.certificates.providers import PROVIDERS
 from garage_lite.web.site.host import ascii_name
@@ -24,8 +25,6 @@ DOMAIN_CHARS_MAX: Final = 64
 """lego puts the name into the certificate's common name, which has this limit."""
 VALUE_CHARS_MAX: Final = 2048
 
-_LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
-_DOMAIN: Final = re.compile(rf"(?:{_LABEL}\.)+(?=[a-z]){_LABEL}")
 _EMAIL: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+'=-]{0,63}@(.{1,180})")
 _LOCAL_SUFFIXES: Final = (".local", ".localhost")
 
@@ -76,11 +75,6 @@ def validated(settings: HttpsSettings) -> HttpsSettings:
     return settings
 
 
-def is_domain(name: str) -> bool:
-    """Return whether `name` is a lower-case DNS name with at least two labels."""
-    return len(name) <= 253 and _DOMAIN.fullmatch(name) is not None
-
-
 def parse_domain(text: str) -> str:
     """Return the domain in lower-case ASCII. A pasted URL is accepted too. Raises BadRequest."""
     name = (
@@ -119,7 +113,7 @@ def _directory_url(text: str) -> str:
         is_valid = parts.scheme == "https" and parts.port != 0 and "@" not in parts.netloc
     except ValueError:
         host, is_valid = "", False
-    is_host = _is_address(host) or re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", host)
+    is_host = _is_address(host) or re.fullmatch(rf"{LABEL}(\.{LABEL})*", host)
     if not (is_valid and is_host and re.fullmatch(rf"[!-~]{{1,{VALUE_CHARS_MAX}}}", url)):
         raise BadRequest(f"The ACME directory {_quoted(text)} is not an https:// URL.")
     return url

@@ -9,6 +9,7 @@ from __future__ import annotations
 from aiohttp import web
 
 from garage_lite.core.errors import BadRequest, NoSuchBucket
+from garage_lite.core.store.host_names import find_site
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.site.host import bucket_name, domain_of
@@ -35,14 +36,13 @@ async def is_served(context: AdminContext, text: str) -> bool:
     except BadRequest:
         return False
     facts = context.facts
-    name = bucket_name(domain, facts.s3_root_domain)
-    needs_site = name == domain
-    if needs_site:
-        name = bucket_name(domain, facts.site_root_domain)
     if not context.catalog.is_fresh:
         await context.catalog.ensure_fresh()
+    if (name := bucket_name(domain, facts.s3_root_domain)) == domain:
+        aliases, rules = [bucket_name(domain, facts.site_root_domain)], context.buckets.hosts.rules
+        return await find_site(context.catalog, rules, domain, aliases) is not None
     try:
-        bucket = await context.catalog.find(name)
+        await context.catalog.find(name)
     except NoSuchBucket:
         return False
-    return not needs_site or bucket.website.value is not None
+    return True

@@ -17,6 +17,7 @@ from garage_lite.core.errors import AccessDenied, NodeError, NoSuchBucket, NoSuc
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.model import cors
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.host_names import HostRules
 from garage_lite.core.model.website import (
     RedirectStep,
     RoutingStep,
@@ -28,6 +29,7 @@ from garage_lite.core.model.website import (
 )
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.host_names import find_site
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.http.middleware import SERVER
 from garage_lite.web.http.origin import Environment
@@ -66,8 +68,10 @@ class SiteContext:
     """Whether request metrics are also labelled by website."""
     has_layout: Callable[[], bool] = field(kw_only=True)
     trusted_proxies: tuple[str, ...] = ()
-    alias_of: Callable[[str], str] | None = None
-    """Returns the bucket alias for a host, in place of the rule with `root_domain`."""
+    aliases_of: Callable[[str], list[str]] | None = None
+    """Returns the aliases that lead to a host, in place of the rule with `root_domain`."""
+    rules: Callable[[], HostRules] = HostRules
+    """Returns the rules that decide between two buckets with one host."""
 
 
 class SiteService:
@@ -121,13 +125,10 @@ class SiteService:
         catalog = self._context.catalog
         if not catalog.is_fresh:
             await catalog.ensure_fresh()
-        alias_of = self._context.alias_of
-        alias = alias_of(domain) if alias_of else bucket_name(domain, self._context.root_domain)
-        try:
-            bucket = await catalog.find(alias)
-        except NoSuchBucket as error:
-            raise NoSite from error
-        if bucket.website.value is None:
+        aliases_of, root = self._context.aliases_of, self._context.root_domain
+        aliases = aliases_of(domain) if aliases_of else [bucket_name(domain, root)]
+        bucket = await find_site(catalog, self._context.rules, domain, aliases)
+        if bucket is None:
             raise NoSite
         return bucket
 

@@ -33,6 +33,7 @@ class SiteWorld(S3World):
             self.clock,
             root_domain=self._site_root,
             has_layout=lambda: True,
+            rules=self.buckets.hosts.rules,
         )
         self.site_listener = await listen(SiteService(self.sites), ["127.0.0.1:0"])
         self.site_port = self.site_listener.ports[0]

@@ -14,6 +14,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.accounts import row_name
 from garage_lite.core.model.buckets import Alias, Bucket, Permission
+from garage_lite.core.model.host_names import Claim
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.table.schema import Update, View
 from garage_lite.core.text.coded import coded
@@ -49,6 +50,14 @@ def global_target(view: View, name: str) -> Bucket | None:
     row = view.get(catalog_row(Table.ALIAS, name.encode()))
     target = None if row is None else Alias.decode(row).target.value
     return None if target is None else bucket_or_none(view, target)
+
+
+def stored_claim(view: View, name: str) -> Claim | None:
+    """Return a global alias with its age and bucket, or None if the name is free."""
+    row, bucket = view.get(catalog_row(Table.ALIAS, name.encode())), global_target(view, name)
+    if row is None or bucket is None:
+        return None
+    return Claim.of(name, Alias.decode(row).target.timestamp_us, bucket)
 
 
 def local_target(view: View, name: str, key: AccessKey) -> Bucket | None:

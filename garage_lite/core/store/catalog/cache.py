@@ -23,6 +23,7 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.accounts import Account, folded, row_name
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.buckets import Alias, Bucket
+from garage_lite.core.model.host_names import Claim
 from garage_lite.core.model.rowkeys import Table, catalog_row, rest_of, table_of
 from garage_lite.core.model.settings import Setting
 from garage_lite.core.table.specs import SYNCED_TABLES, TableGroup
@@ -170,6 +171,14 @@ class CatalogCache:
         if alias is None or alias.target.value is None:
             raise NoSuchBucket
         return self.bucket_by_id(BucketId(alias.target.value))
+
+    def claim(self, name: str) -> Claim | None:
+        """Return a global alias with its age and bucket, or None if the name is free."""
+        if (alias := self._aliases.get(name)) is None or alias.target.value is None:
+            return None
+        if (bucket := self._buckets.get(BucketId(alias.target.value))) is None or bucket.deleted:
+            return None
+        return Claim.of(name, alias.target.timestamp_us, bucket)
 
     def buckets_named(self, name: str) -> list[Bucket]:
         """Return every bucket with this alias: first the global one, then those of local

@@ -267,6 +267,10 @@ async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]
     aliases = _aliases(bucket) if website is not None else []
     if urls := [url for alias in aliases if (url := public_site_url(context, alias))]:
         shown["websiteUrls"] = urls
+    if lost := list(context.buckets.hosts.rules().conflicts(aliases, context.catalog.claim)):
+        shown["websiteConflicts"] = [
+            {"host": each.host, "alias": each.alias, "heldBy": each.holder} for each in lost
+        ]
     if bucket.versioning.value:
         shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
     public = _public_access(bucket)

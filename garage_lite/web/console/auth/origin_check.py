@@ -76,6 +76,10 @@ class OriginCheck:
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
         self.set_public_url(public_url)
 
+    @property
+    def public_url(self) -> str | None:
+        return self._public
+
     def set_public_url(self, url: str | None) -> None:
         self._public = _origin(url) if url else None
 

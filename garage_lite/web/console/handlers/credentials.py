@@ -65,7 +65,7 @@ class Attempt:
         sessions = () if unknown else console.account.sessions(account.id if account else "")
         stamp = account.login_stamp if account else 0
         # Strangers must not lock people out at home, or where they are logged in already.
-        self._is_known = (self._address, stamp) in ((s.address, s.stamp) for s in sessions) or (
+        self._is_known = any(s.address == self._address and s.stamp == stamp for s in sessions) or (
             self._name == NODE_ADMIN and is_local_client(self._address, request.headers)
         )
         self.is_allowed = not self.wait_seconds()

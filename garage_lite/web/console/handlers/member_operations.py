@@ -101,6 +101,8 @@ async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
     ]
     own = {"folders": folders, "website": manages, "owner": _is_owner(ctx, bucket)}
     shown = {name: full[name] for name in names if name in full}
+    if conflicts := full.get("websiteConflicts"):
+        shown["websiteConflicts"] = [each | {"heldBy": None} for each in conflicts]
     return shown | {"keys": [], "localAliases": [], "member": own}
 
 
@@ -119,7 +121,7 @@ async def _create_bucket(ctx: RequestContext, name: str, fields: dict[str, Any])
     if not may_create(ctx, alias):
         raise not_yours()
     owner = ctx.account.id if ctx.account.settings.get("creates_buckets") else ""
-    made = await admin.buckets.create(global_alias=alias, account=owner)
+    made = await admin.buckets.create(global_alias=alias, account=owner, by_member=True)
     ctx.account = admin.catalog.account(ctx.account.id) or ctx.account
     return await _shown(ctx, admin.catalog.bucket_by_id(made))
 
@@ -134,11 +136,15 @@ async def _change_alias(ctx: RequestContext, name: str, fields: dict[str, Any]) 
     # An identity policy names buckets, so its Deny would not follow a change of name.
     if not _is_owner(ctx, bucket) or Rights(ctx, bucket).has_own_denial:
         raise not_yours()
-    if name == "AddBucketAlias" and len(bucket.aliases.entries) >= ALIASES_MAX:
+    if name == "RemoveBucketAlias":
+        return await _on_bucket("bucketId")(ctx, name, fields)
+    if len(bucket.aliases.entries) >= ALIASES_MAX:
         raise bad_request(
             coded("account.too_many_names", "Only an administrator can add more names.")
         )
-    return await _on_bucket("bucketId")(ctx, name, fields)
+    alias = AdminFields(fields).text("globalAlias")
+    await ctx.node.admin.buckets.add_alias(bucket.id, alias, by_member=True)
+    return await _shown(ctx, bucket)
 
 
 async def _empty_bucket(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:

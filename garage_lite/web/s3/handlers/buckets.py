@@ -183,9 +183,12 @@ async def _create(context: S3Context, request: S3Request, object_lock: bool) -> 
     for action, granted in needed.items():
         if not _permits(request, action, granted=granted):
             raise denied_by_policy(request, action)
+    buckets, member = context.buckets, account is not None and not account.is_admin
     if key.create_bucket.value:
-        return await context.buckets.create_by_key(name, key.id, object_lock=object_lock)
-    return await context.buckets.create(global_alias=name, object_lock=object_lock, account=owner)
+        return await buckets.create_by_key(name, key.id, object_lock=object_lock, by_member=member)
+    return await buckets.create(
+        global_alias=name, object_lock=object_lock, account=owner, by_member=member
+    )
 
 
 def _permits(request: S3Request, action: str, *, granted: bool) -> bool:

@@ -21,5 +21,6 @@ export function StateTags({ bucket }) {
   return html`<span class="state-tags">
     ${bucket.publicAccess?.write?.length > 0 && bucket.publicRoutes?.includes("policy") ? html`<${Tag} kind="bad">${t("exposure.tag_writable")}<//>`
       : html`<${Tag} kind=${exposure === "private" ? "" : "warn"}>${t(`exposure.tag_${exposure}`)}<//>`}
+    ${bucket.websiteConflicts && html`<${Tag} kind="bad">${t("website.conflict_tag")}<//>`}
     ${others.filter(Boolean).map((text) => html`<${Tag} key=${text} kind="good">${text}<//>`)}</span>`;
 }

@@ -61,13 +61,17 @@ function Addresses({ bucket, reload }) {
   if (!data) return null;
   const { here, rootDomain, public: all } = data;
   const sites = (all ?? []).filter(({ alias }) => bucket.globalAliases.includes(alias));
+  const conflicts = bucket.websiteConflicts ?? [];
   const others = bucket.globalAliases.filter((name) => !sites.some(({ host }) => host === name));
+  const isOwn = (url) => url && !conflicts.some(({ host }) => host === new URL(url).hostname);
   const screen = user.administrator ? html`<a href=${to("settings", "domain")}>${t("domain.title")}</a>` : t("people.ask_domain");
   return html`<section class="stack narrow"><h2>${t("website.where")}</h2>
     ${there.data?.length === 0 && html`<${Notice} kind="warn">${t("website.no_index", { index })}<//>`}
+    ${conflicts.map(({ host, alias, heldBy }) => html`<${Notice} key=${host} kind="bad">
+      ${t(heldBy ? "website.conflict_with" : "website.conflict", { host, name: alias, other: heldBy })}<//>`)}
     <ul class="names">
       ${sites.map(({ host, url }) => html`<li key=${host}>${url ? html`<${Link} url=${url} />` : html`<span>${t("domain.site_pending", { host })} ${screen}</span>`}</li>`)}
-      ${here && others.map((name) => portAddress(name, here, rootDomain)).filter(Boolean).map((url) => html`<li key=${url}><${Link} url=${url} /></li>`)}</ul>
+      ${here && others.map((name) => portAddress(name, here, rootDomain)).filter(isOwn).map((url) => html`<li key=${url}><${Link} url=${url} /></li>`)}</ul>
     ${all ? html`<p>${t("domain.site_own_name")}</p>` : html`
       ${here ? html`<${OnHostname} bucket=${bucket} here=${here} reload=${reload} />` : html`<${Notice} kind="warn">${t("website.none")}<//>`}
       <p>${user.administrator && t("domain.site_set_up")} ${screen}</p>`}</section>`;
@@ -85,7 +89,7 @@ function portAddress(name, here, rootDomain) {
 
 function OnHostname({ bucket, here, reload }) {
   const own = new URL(here).hostname;
-  if (bucket.globalAliases.includes(own)) return null;
+  if (!user.administrator || bucket.globalAliases.includes(own)) return null;
   if (/^[\d.]+$|^\[/.test(own)) return html`<p>${t("website.by_name")}</p>`;
   const addAlias = () => reloadAfter(change("AddBucketAlias", { bucketId: bucket.id, globalAlias: own }), reload, t("saved"));
   return html`<p>${t("website.here_hint")}</p><div><${AsyncButton} class="button" run=${addAlias}>${t("website.here", { address: here })}<//></div>`;
