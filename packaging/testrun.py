@@ -59,6 +59,7 @@ REQUIREMENTS: Final = {
         {**_BROWSER, "rclone": "rclone", "systemctl": "systemd"}, node_modules=True
     ),
     tiers.SMALL_BOARD: Requirements({}),
+    "medium": Requirements({}),
     "mutants": Requirements({}),
     "simulator": Requirements({}),
     "simulated-disks": Requirements({}),
@@ -144,7 +145,7 @@ def run(
 ) -> int:
     """Run these parts of the long tier, or the standard tier if there are none.
 
-    With `selection`, only the parts' tests in `tiers.SELECTION` run. Returns the exit status. If
+    With `selection`, only those of the parts' tests run that CI runs. Returns the exit status. If
     both tiers pass, their output ends with pytest's closing line.
     """
     # With this set, each of the hundreds of processes that the tests start would compile the

@@ -60,7 +60,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help=f"comma-separated: long, all, {', '.join(tiers.RULES)}",
     )
     parser.addoption(
-        "--selection", action="store_true", help="run only the tests in tiers.SELECTION"
+        "--selection", action="store_true", help="run only the long tests that CI runs"
     )
     parser.addoption(
         "--force-timeout",
@@ -113,9 +113,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not collection_path.match("test_*.py"):
         return None
     file = collection_path.relative_to(tiers.ROOT).as_posix()
+    wanted = set(_selected_tiers(config))
     if config.getoption("selection") and not tiers.selection_in(file):
-        return True
-    return _tiers_in_file(file).isdisjoint(_selected_tiers(config)) or None
+        wanted &= set(tiers.WHOLE_IN_CI)
+    return _tiers_in_file(file).isdisjoint(wanted) or None
 
 
 def pytest_report_header(config: pytest.Config) -> str:
@@ -123,14 +124,15 @@ def pytest_report_header(config: pytest.Config) -> str:
 
 
 def _keep_selection(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect what is not in tiers.SELECTION. An entry that names no test is an error."""
+    """Deselect what CI does not run. An entry of the selection that names no test is an error."""
     matches = {item: tiers.selection_of(item.nodeid) for item in items}
     files = {item.nodeid.partition("::")[0] for item in items}
     expected = {entry for file in files for entry in tiers.selection_in(file)}
     if stale := expected.difference(*matches.values()):
         raise pytest.UsageError(f"renamed or removed: update tests/tiers.py: {sorted(stale)}")
-    config.hook.pytest_deselected(items=[item for item in items if not matches[item]])
-    items[:] = [item for item in items if matches[item]]
+    kept = {item for item in items if matches[item] or _tier_of(item) in tiers.WHOLE_IN_CI}
+    config.hook.pytest_deselected(items=[item for item in items if item not in kept])
+    items[:] = [item for item in items if item in kept]
 
 
 @pytest.hookimpl(wrapper=True)

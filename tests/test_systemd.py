@@ -151,6 +151,7 @@ async def test_a_log_that_hangs_is_not_alive() -> None:
     await store.close()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.timeout(600)
 def test_a_real_node_says_how_it_does(
     listener: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -87,7 +87,7 @@ def tiers_that_ran(suite, *arguments):
     return sorted(line.partition("[")[2][:-1] for line in lines if line.startswith("PASSED"))
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
     ran = tiers_that_ran(small_suite, "-n1")
     assert ran == ["standard"]
@@ -97,7 +97,7 @@ def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
     assert sorted(ran) == sorted(set(tiers.RULES) - {tiers.SMALL_BOARD})
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("name", ['"typo"', '"sl" + "ow"'])
 def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
     (small_suite / "tests" / "test_lost.py").write_text(
@@ -108,7 +108,7 @@ def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
     assert "test_lost: write one pytest.mark.tier" in refusal.value.output
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatch, capfd):
     (small_suite / "tests" / "cluster").mkdir()
     (small_suite / "tests" / "cluster" / "test_fails.py").write_text(
@@ -126,7 +126,7 @@ def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatc
     assert verdict == "FAILED: pytest (foreground, status 1)"
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 def test_the_small_board_runs_only_when_named(small_suite):
     (small_suite / "tests" / "board").mkdir()
     (small_suite / "tests" / "board" / "test_it.py").write_text("def test_minutes(): pass\n")
@@ -148,7 +148,7 @@ def test_the_small_board_builds_a_program_unless_one_is_named(named, monkeypatch
     assert os.environ["TESTED_PROGRAM"].endswith("/given" if named else "-amd64")
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 def test_a_named_file_runs_completely(small_suite):
     assert tiers_that_ran(small_suite, "tests/test_all.py", "-n1") == sorted(tiers.RULES)
 
@@ -178,19 +178,15 @@ def test_the_selection_is_an_option_of_the_long_tier():
 def test_the_selection_has_tests_of_every_part():
     files = [entry.partition("::")[0] for entry in tiers.SELECTION]
     assert [file for file in files if not (ROOT / file).exists()] == []
-    assert set(map(tiers.tier_of, files)) >= set(tiers.LONG_PARTS)
+    assert {*tiers.WHOLE_IN_CI, *map(tiers.tier_of, files)} >= set(tiers.LONG_PARTS)
 
 
-@pytest.mark.parametrize("part", ["mutants", "packages"])
-def test_the_selection_has_these_parts_whole(part):
-    assert set(tiers.RULES[part]) <= set(tiers.SELECTION)
-
-
-def test_the_selection_has_the_pinned_releases():
+def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
+    assert {"mutants", "packages"} <= set(tiers.WHOLE_IN_CI)
     assert "tests/release" in tiers.SELECTION
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 def test_only_the_selection_runs_and_a_stale_entry_is_refused(small_suite):
     def select(*entries):
         with (small_suite / "tests" / "tiers.py").open("a") as file:
@@ -198,13 +194,13 @@ def test_only_the_selection_runs_and_a_stale_entry_is_refused(small_suite):
         return tiers_that_ran(small_suite, "--tier=long", "--selection", "-n1")
 
     assert select("tests/test_all.py::test_in") == sorted(tiers.LONG_PARTS)
-    assert select("tests/test_all.py::test_in[slow]") == ["slow"]
+    assert select("tests/test_all.py::test_in[slow]") == sorted(["slow", *tiers.WHOLE_IN_CI])
     with pytest.raises(subprocess.CalledProcessError) as refusal:
         select("tests/test_all.py::test_in", "tests/test_all.py::test_i")
     assert "update tests/tiers.py: ['tests/test_all.py::test_i']" in refusal.value.output
 
 
-@pytest.mark.tier("slow")
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(("ci", "outcome"), [("", "2 skipped"), ("true", "2 failed, 1 error")])
 def test_a_missing_program_skips_a_test_except_in_ci(small_suite, ci, outcome):
     (small_suite / "tests" / "test_all.py").write_text(

@@ -4,11 +4,12 @@ RULES assigns folders and files, and the most specific rule decides. A file that
 standard, so a new file belongs to the tier of its folder. A single test, or one parametrized case,
 overrides the tier of its file with a marker: `pytest.mark.tier("slow")`.
 
-README's test command must take at most 5 minutes on two cores. Move a test to the long tier if it
-takes more than about a second, or if it needs a program that the standard tier does not install
-(see `REQUIREMENTS` in packaging/testrun.py).
+README's test command must take at most 5 minutes on two cores. A test that takes more than a third
+of a second, or whose cases take two seconds together, belongs in "medium". One that takes more than
+a few seconds, or needs a program that the standard tier does not install (see `REQUIREMENTS` in
+packaging/testrun.py), belongs in another part.
 
-CI must take at most 30 minutes, so of the long tier it runs only SELECTION.
+CI must take at most 30 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
@@ -41,7 +42,11 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/durability/test_load.py",
     ),
     # The long tier. Its parts run in this order, so that short files come last.
-    "mutants": ("tests/sim/mutants", "tests/core/disk/pack/test_mutants.py"),
+    "mutants": (
+        "tests/sim/mutants",
+        "tests/core/disk/lsm/test_mutants.py",
+        "tests/core/disk/pack/test_mutants.py",
+    ),
     "simulator": (
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_healing.py",
@@ -105,11 +110,70 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/s3/test_small_disk.py",
     ),
     "applications": ("tests/clients",),
+    "medium": (
+        "tests/cli/test_accounts.py",
+        "tests/cli/test_server.py",
+        "tests/cli/test_session.py",
+        "tests/core/cluster/block/test_orphan_refs.py",
+        "tests/core/cluster/layout/test_layout_moves.py",
+        "tests/core/cluster/layout/test_row_handoff.py",
+        "tests/core/cluster/table/test_hedged_reads.py",
+        "tests/core/disk/lsm/test_many_rows.py",
+        "tests/core/disk/lsm/test_model.py",
+        "tests/core/store/objects/test_many_versions.py",
+        "tests/core/store/objects/test_metadata_cost.py",
+        "tests/core/table/test_k2v.py",
+        "tests/core/wire/test_peer_book_converges.py",
+        "tests/core/workers/runtime/test_variables.py",
+        "tests/core/workers/test_lifecycle_in_cluster.py",
+        "tests/core/workers/test_repair_in_cluster.py",
+        "tests/release",
+        "tests/server/test_default_bucket.py",
+        "tests/server/test_doctor.py",
+        "tests/server/test_main.py",
+        "tests/services/backup/destinations/test_s3.py",
+        "tests/services/backup/test_cluster.py",
+        "tests/services/backup/test_export.py",
+        "tests/services/friends/test_commands.py",
+        "tests/services/provisioning/test_file.py",
+        "tests/sim/cases/test_block_garbage.py",
+        "tests/sim/cases/test_compaction_in_doubt.py",
+        "tests/sim/cases/test_deleted_keys.py",
+        "tests/sim/cases/test_feature_levels.py",
+        "tests/sim/cases/test_round_trips.py",
+        "tests/sim/cases/test_vault_clocks.py",
+        "tests/sim/cases/test_without_layout.py",
+        "tests/sim/harness/test_bounds.py",
+        "tests/sim/test_kept_seeds.py",
+        "tests/updates/test_console.py",
+        "tests/web/console/handlers/test_pairing.py",
+        "tests/web/test_blocking_calls.py",
+    ),
     SMALL_BOARD: ("tests/board",),
 }
 
-SELECTION: Final[tuple[str, ...]] = ("tests/sim/mutants",)
-"""The long tests that CI runs: folders, files, test functions with all their cases, or cases."""
+WHOLE_IN_CI: Final = ("mutants", "packages", "medium")
+"""The parts of which CI runs every test."""
+
+SELECTION: Final = (
+    # The pinned releases, whatever their part
+    "tests/release",
+    # simulator
+    "tests/sim/cases/test_power_cut.py",
+    # simulated-disks
+    "tests/core/disk/block/test_crashes.py",
+    # cluster
+    "tests/cluster/test_linearizability.py",
+    # browser
+    "tests/e2e/test_login.py",
+    # power-cuts
+    "tests/durability/test_power_cut.py",
+    # slow
+    "tests/services/backup/test_released_data.py",
+    # applications
+    "tests/clients/test_programs.py",
+)
+"""What CI runs of the other parts: folders, files, test functions, or single cases."""
 
 LONG_PARTS: Final = tuple(name for name in RULES if name not in (STANDARD, SMALL_BOARD))
 

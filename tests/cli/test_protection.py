@@ -76,6 +76,7 @@ def test_a_key_for_a_prefix(cli, node):
         denied(s3.head_bucket, **at)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("extra", ["", "--read --write"])
 def test_a_vault_key_destroys_nothing(cli, node, extra):
     name = f"vault{len(extra)}"

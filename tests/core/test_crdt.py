@@ -6,6 +6,7 @@ from functools import reduce
 from itertools import permutations
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,6 +20,7 @@ def test_registers_merge_alike_in_every_order(copies: list[Lww[Any]]) -> None:
     assert len(merged) == 1
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(maps(st.booleans()), min_size=3, max_size=3))
 def test_maps_merge_alike_in_every_order(copies: list[LwwMap[bool]]) -> None:
     merged = {repr(reduce(LwwMap.merge, order).pack()) for order in permutations(copies)}

@@ -49,6 +49,7 @@ def test_one_schedule(frozen: bool) -> None:
     assert world.fault() is None, told
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_rule_left_out_is_caught(name: str) -> None:
     start = CAUGHT_BY.get(name, 0)

@@ -118,6 +118,7 @@ def test_a_result_replaces_the_one_before() -> None:
     assert armtest.with_row(again, "arm64", "| arm64 | good |") == again
 
 
+@pytest.mark.tier("medium")
 def test_a_failed_build_leaves_no_mount_behind(tmp_path, monkeypatch) -> None:
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode:
         unavailable("only root can mount")

@@ -93,6 +93,7 @@ def test_no_bytes_do_more_than_be_refused(line: bytes) -> None:
         read_request(line + b"\n")
 
 
+@pytest.mark.tier("medium")
 @given(st.sampled_from(sorted(OPERATIONS)), st.data())
 def test_arguments_never_look_like_options_or_paths(verb: str, data: st.DataObject) -> None:
     """Validation rejects any argument that a program could mistake for an option or a path.

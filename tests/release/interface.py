@@ -6,6 +6,7 @@ The same functions record a release and describe the current code, so the two ca
 import ast
 import contextlib
 import functools
+import gc
 import importlib
 import itertools
 import json
@@ -184,3 +185,13 @@ def running_node(directory):
         yield node
     finally:
         node.kill()
+
+
+def names_in_source():
+    """Return every list of FROM_SOURCE. The syntax trees would slow each garbage collection."""
+    gc.disable()
+    try:
+        return {name: set(names()) for name, names in FROM_SOURCE.items()}
+    finally:
+        _modules.cache_clear()
+        gc.enable()

@@ -45,7 +45,7 @@ _SETTLE_SECONDS = 3
 
 
 def write_interface(target):
-    lists = {name: set(names()) for name, names in interface.FROM_SOURCE.items()}
+    lists = interface.names_in_source()
     with interface.running_node(SCRATCH / "interface") as node:
         lists |= {name: set(names(node)) for name, names in interface.FROM_NODE.items()}
     for name, entries in lists.items():

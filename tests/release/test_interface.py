@@ -1,7 +1,5 @@
 """Every name that a pinned release offered still exists. Additions pass, removals fail."""
 
-import functools
-
 import pytest
 
 from garage_lite import __version__
@@ -29,14 +27,14 @@ def removed(release, name, current):
     return sorted(set(recorded) - set(current))
 
 
-@functools.cache
-def in_source(name):
-    return set(interface.FROM_SOURCE[name]())
+@pytest.fixture(scope="module")
+def in_source():
+    return interface.names_in_source()
 
 
 @pytest.mark.parametrize("name", interface.FROM_SOURCE)
-def test_the_code_keeps_released_names(release, name):
-    assert removed(release, name, in_source(name)) == []
+def test_the_code_keeps_released_names(release, name, in_source):
+    assert removed(release, name, in_source[name]) == []
 
 
 @pytest.mark.parametrize("name", interface.FROM_NODE)

@@ -185,6 +185,7 @@ def certificate(tmp_path: Path, name: str) -> tuple[str, str]:
     return paths
 
 
+@pytest.mark.tier("medium")
 async def test_consul_over_tls_with_certificates_on_both_sides(tmp_path: Path) -> None:
     server, client = certificate(tmp_path, "server"), certificate(tmp_path, "client")
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=client[0])

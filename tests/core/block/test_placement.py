@@ -86,6 +86,7 @@ def test_what_moved_is_still_looked_for_where_it_was(
             assert new.former[number] == (was,)
 
 
+@pytest.mark.tier("medium")
 @given(shares(), shares(), shares())
 def test_places_are_kept_and_forgotten(
     first: list[DirectoryWeight], second: list[DirectoryWeight], third: list[DirectoryWeight]

@@ -40,6 +40,7 @@ def test_a_repair_without_a_loss_holds_nothing_back() -> None:
     assert unaccepted(read_losses(files, META)) is None
 
 
+@pytest.mark.tier("medium")
 def test_long_names_are_left_out_but_counted() -> None:
     files = empty_disk()
     names = tuple(f"b/{number}{'é' * 500}\udcff" for number in range(5000))

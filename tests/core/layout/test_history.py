@@ -51,6 +51,7 @@ def test_merge_is_a_join(a: LayoutHistory, b: LayoutHistory, c: LayoutHistory) -
     assert a.merge(b).merge(c) == a.merge(b.merge(c))
 
 
+@pytest.mark.tier("medium")
 @given(histories())
 def test_bytes_and_back(known: LayoutHistory) -> None:
     data = known.encode()
@@ -58,6 +59,7 @@ def test_bytes_and_back(known: LayoutHistory) -> None:
     assert LayoutHistory.decode(data).encode() == data
 
 
+@pytest.mark.tier("medium")
 @given(st.data())
 def test_damaged_bytes_raise(data: st.DataObject) -> None:
     good = three_zones().encode()

@@ -31,6 +31,7 @@ def stagings(draw: st.DrawFn) -> Staging:
     return staging
 
 
+@pytest.mark.tier("medium")
 @given(stagings(), stagings(), stagings())
 def test_merge_is_a_join(a: Staging, b: Staging, c: Staging) -> None:
     assert a.merge(a) == a

@@ -165,6 +165,7 @@ def test_no_read_misses_an_acknowledged_write(seed: int) -> None:
     World(seed).run(versions=3, steps=100)
 
 
+@pytest.mark.tier("medium")
 def test_the_model_sees_a_broken_rule(monkeypatch: pytest.MonkeyPatch) -> None:
     """The model fails if reads switch to the newest version at once, which the trackers prevent."""
     monkeypatch.setattr(LayoutHistory, "read_version", lambda self: self.current.number)

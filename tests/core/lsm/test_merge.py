@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -30,6 +31,7 @@ def collected(found: Iterator[Batch]) -> list[tuple[bytes, bytes | None]]:
     return rows
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(st.tuples(tables, st.integers(1, 6)), max_size=6))
 def test_the_newest_source_wins(sources: list[tuple[Rows, int]]) -> None:
     expected: Rows = {}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -87,6 +88,7 @@ def test_a_drop_is_told_from_rows() -> None:
     assert found is not None and found.kind == DROP
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(st.lists(rows_of_a_record, min_size=1, max_size=4), max_size=5))
 def test_a_log_is_read_back(batches: list[list[object]]) -> None:
     for after in (b"", bytes(3 * PAGE_BYTES)):

@@ -21,6 +21,7 @@ from tests.core.model.rows import BUCKET, ENCODED, STAMP, buckets, counters, ver
 TYPES = sorted(ENCODED)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_decoding_gives_back_what_was_encoded(kind: str, data: st.DataObject) -> None:
@@ -29,6 +30,7 @@ def test_decoding_gives_back_what_was_encoded(kind: str, data: st.DataObject) ->
     assert decode(encode(row)) == row
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_encoding_is_canonical(kind: str, data: st.DataObject) -> None:
@@ -37,6 +39,7 @@ def test_encoding_is_canonical(kind: str, data: st.DataObject) -> None:
     assert encode(decode(encoded)) == encoded
 
 
+@pytest.mark.tier("medium")
 @given(buckets)
 def test_the_order_in_which_a_document_was_written_does_not_show(bucket: Bucket) -> None:
     def shuffled(value: Any) -> Any:
@@ -53,6 +56,7 @@ def test_the_order_in_which_a_document_was_written_does_not_show(bucket: Bucket)
         assert msgpack.packb(register.pack()) == msgpack.packb(other.pack())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_a_row_cut_short_or_lengthened_is_an_error(kind: str, data: st.DataObject) -> None:
@@ -65,6 +69,7 @@ def test_a_row_cut_short_or_lengthened_is_an_error(kind: str, data: st.DataObjec
         decode(encoded + b"\x00")
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_a_missing_or_additional_field_is_an_error(kind: str, data: st.DataObject) -> None:
@@ -87,6 +92,7 @@ GARBAGE = st.recursive(
 )
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_garbage_in_any_field_raises_nothing_but_an_error_of_storage(

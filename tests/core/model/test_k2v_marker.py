@@ -14,6 +14,7 @@ named = st.dictionaries(st.binary(max_size=3), k2v_items, max_size=4)
 clocks = st.dictionaries(st.integers(1, 3), st.integers(0, 9), max_size=3)
 
 
+@pytest.mark.tier("medium")
 @given(named, named, clocks)
 def test_what_was_seen_is_covered(
     first: dict[bytes, Item], second: dict[bytes, Item], clock: dict[int, int]
@@ -25,6 +26,7 @@ def test_what_was_seen_is_covered(
     assert parse_marker(marker.text) == marker
 
 
+@pytest.mark.tier("medium")
 @given(named, k2v_items, clocks)
 def test_nothing_else_is(seen: dict[bytes, Item], item: Item, clock: dict[int, int]) -> None:
     marker = SeenMarker().after(seen, clock)

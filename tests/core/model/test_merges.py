@@ -29,6 +29,7 @@ def copies(kind: str, data: st.DataObject, count: int) -> list[Any]:
     return [data.draw(MERGED[kind][0]) for _ in range(count)]
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_merge_is_commutative(kind: str, data: st.DataObject) -> None:
@@ -36,6 +37,7 @@ def test_merge_is_commutative(kind: str, data: st.DataObject) -> None:
     assert a.merge(b).encode() == b.merge(a).encode()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_merge_is_associative(kind: str, data: st.DataObject) -> None:
@@ -43,6 +45,7 @@ def test_merge_is_associative(kind: str, data: st.DataObject) -> None:
     assert a.merge(b).merge(c).encode() == a.merge(b.merge(c)).encode()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_merge_is_idempotent(kind: str, data: st.DataObject) -> None:
@@ -52,6 +55,7 @@ def test_merge_is_idempotent(kind: str, data: st.DataObject) -> None:
     assert joined.merge(b).encode() == joined.encode() == joined.merge(a).encode()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", TYPES)
 @given(data=st.data())
 def test_merging_bytes_is_merging_rows(kind: str, data: st.DataObject) -> None:

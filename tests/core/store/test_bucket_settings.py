@@ -29,6 +29,7 @@ def test_every_field_of_a_bucket_is_declared():
     assert FIELDS - {setting.name for setting in SETTINGS} == NOT_SETTINGS
 
 
+@pytest.mark.tier("medium")
 def test_every_document_that_the_code_sets_is_declared():
     written = set()
     for path in PACKAGE.rglob("*.py"):

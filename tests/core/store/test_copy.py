@@ -297,6 +297,7 @@ async def test_a_copy_of_an_upload_of_one_empty_part(w: World) -> None:
     assert (await w.left()).pending == 0
 
 
+@pytest.mark.tier("medium")
 async def test_a_gap_in_the_list_of_parts_is_neither_read_nor_copied_over(w: World) -> None:
     upload_id = await create(w)
     claims = [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -232,6 +233,7 @@ def test_what_is_replaced_removes_nothing_any_more() -> None:
     assert counters(view) == Counters(objects=1, total_bytes=4 + 2 + 1)
 
 
+@pytest.mark.tier("medium")
 @given(st.data())
 def test_what_replaces_a_version_under_its_id_keeps_the_bytes(data: st.DataObject) -> None:
     """A late write is rewritten as the successor of the version that it encountered.

@@ -89,6 +89,7 @@ def some_version(chance: random.Random, clock: int) -> list[Update]:
     return [Update(row, version.encode()), *inline]
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("alone", [True, False])
 def test_both_ways_agree_on_writes_of_several_keys_and_on_their_repetition(alone: bool) -> None:
     chance, view, plain = random.Random(1), DictView(), 0

@@ -35,6 +35,7 @@ def test_every_replicated_table_is_here() -> None:
     assert set(ROWS) | UNMERGED == {table for table in Table if table < FIRST_LOCAL_TABLE}
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("table", TABLES)
 @given(data=st.data())
 def test_i1_merging_stored_bytes_is_a_join(table: Table, data: st.DataObject) -> None:
@@ -57,6 +58,7 @@ def test_what_is_removed_wins_every_merge(table: Table, data: st.DataObject) -> 
     assert merge_rows(key, data.draw(rows), b"") == merge_rows(key, b"", data.draw(rows)) == b""
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(st.lists(updates(), min_size=1, max_size=3), max_size=8))
 def test_i3_a_stored_row_never_falls_back(batches: list[list[Update]]) -> None:
     """Each batch is applied as one message.

@@ -138,6 +138,7 @@ def check(view: DictView, ever: dict[VersionTimestamp, ObjectVersion]) -> None:
     assert {row(v) for v in stored[version_history.TOP :] if has_dependencies(v)} <= buried
 
 
+@pytest.mark.tier("medium")
 @given(arrivals(), st.integers(1, 5), st.integers(1, 3), st.data())
 def test_every_order_ends_as_the_plain_definition_says(
     met: list[ObjectVersion], top: int, at_once: int, data: st.DataObject

@@ -45,6 +45,7 @@ def carry(outbox: SendQueue, inbox: Demultiplexer, most: int = BODY_BYTES_MAX) -
     return events
 
 
+@pytest.mark.tier("medium")
 @given(
     st.dictionaries(
         st.integers(0, 20).map(lambda n: 2 * n + 1),

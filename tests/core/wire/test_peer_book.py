@@ -182,6 +182,7 @@ def as_told(gossip: Any) -> list[Any]:
     return [[n, age, [[str(p), page] for p, page in places]] for n, age, places in gossip]
 
 
+@pytest.mark.tier("medium")
 @given(gossips, gossips, gossips)
 def test_books_converge_whatever_the_order(one: Any, two: Any, three: Any) -> None:
     """All nodes converge on the same addresses, and an evicted address never comes back."""

@@ -53,6 +53,7 @@ def doctor(host):
     return examine_node(node, False).findings
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_second_run_copies_and_removes_only_what_changed(monkeypatch):
     monkeypatch.setattr(source_module, "PAGE_ROWS", 2)
@@ -145,6 +146,7 @@ async def test_a_node_that_went_back_in_time_reports_a_loss():
     assert await restored(twin) == {**OBJECTS, "x": b"2222"}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_blocks_are_held_for_as_long_as_the_run_takes():
     host = SimHost()
@@ -185,6 +187,7 @@ async def test_an_unfinished_write_may_lack_its_blocks():
     assert await restored(host) == {}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_lost_blocks_are_named_and_displace_nothing():
     host = await backed_up()
@@ -226,6 +229,7 @@ async def test_damaged_metadata_does_not_displace_a_complete_backup():
     assert await restored(host, last_complete=True) == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_metadata_that_parity_restores_gives_a_complete_backup():
     host = await backed_up()
@@ -238,6 +242,7 @@ async def test_metadata_that_parity_restores_gives_a_complete_backup():
     assert await restored(host) == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("harm", ["flip", "truncate", "remove", "bad sector"])
 @simulated
 async def test_damage_to_any_file_is_found_and_repaired(harm):
@@ -334,6 +339,7 @@ async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
             await node.back_up()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("failure", [errno.ENOSPC, errno.EIO])
 @simulated
 async def test_a_failed_write_keeps_the_backup_and_the_next_run_continues(failure, monkeypatch):
@@ -413,6 +419,7 @@ async def test_a_stopped_node_is_backed_up_without_being_changed():
 # --- the schedule
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
     host = SimHost()
@@ -450,6 +457,7 @@ async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
         assert node.service.record.destinations == ()
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_backup():
     host = SimHost()
@@ -570,6 +578,7 @@ async def test_the_metadata_of_a_cluster_member_is_refused_under_a_new_key():
     assert ("node key", "damage") in doctor(host).counts
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("end", ["time", "full disk"])
 @simulated
 async def test_a_snapshot_holds_blocks_across_a_restart(end, monkeypatch):

@@ -71,6 +71,7 @@ def spellings(secret):
         yield base64.b64encode(secret[skipped:][: (len(secret) - skipped) // 3 * 3])
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("location", [PLAIN, ENCRYPTED], ids=["plain", "encrypted"])
 @simulated
 async def test_markers_reach_only_a_destination_that_is_not_encrypted(location):

@@ -65,6 +65,7 @@ async def test_destinations_that_are_gone_or_damaged_are_passed_over():
         assert await running.objects() == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_block_that_no_backup_has_is_tried_ever_more_rarely():
     host = await backed_up()

@@ -79,6 +79,7 @@ async def test_a_lost_index_is_rebuilt_from_the_packs(tables, is_sound, monkeypa
     assert await host.objects() == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_power_cut_during_a_rebuild_loses_nothing():
     host, _ = await stored(without=INDEX_TABLES)
@@ -132,6 +133,7 @@ async def test_a_stopped_node_without_an_index_is_backed_up_whole():
     assert await other.objects() == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_restore_writes_packs_with_few_syncs_and_no_old_rows():
     host = SimHost()

@@ -44,6 +44,7 @@ async def test_a_restored_node_has_its_objects_key_and_settings():
     assert not host.files.exists("/node/meta/backup-snapshot")
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_every_kind_of_data_comes_back_and_can_be_deleted_again():
     host = SimHost()
@@ -118,6 +119,7 @@ async def test_a_damaged_backup_changes_nothing_unless_a_partial_restore_is_want
     assert [each.where for each in doctor(other).reported] == ["photos/a"]
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_without_its_metadata_a_generation_is_not_restored():
     other = (await backed_up()).new_machine()
@@ -156,6 +158,7 @@ async def offsite_backup():
     yield SimHost(seed=1), place, location
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_an_offsite_backup_is_downloaded_once_even_if_the_restore_is_repeated():
     async with offsite_backup() as (other, place, location):
@@ -175,6 +178,7 @@ async def test_an_offsite_backup_is_downloaded_once_even_if_the_restore_is_repea
         assert await other.objects() == {f"big{n}": content(n, 100) for n in range(2)}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_an_offsite_backup_with_a_missing_file_changes_nothing():
     async with offsite_backup() as (other, place, location):
@@ -185,6 +189,7 @@ async def test_an_offsite_backup_with_a_missing_file_changes_nothing():
         assert (await other.restore(path=location, partial=True)).missing_blocks == 100
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_blocks_of_an_abandoned_restore_are_freed():
     host = await backed_up()

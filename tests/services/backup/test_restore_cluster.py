@@ -59,6 +59,7 @@ async def stop(cluster):
         await member.stop()
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_cluster_comes_back_on_one_node_that_can_grow_again():
     old = Cluster(asyncio.get_running_loop(), 7, nodes=4)
@@ -132,6 +133,7 @@ class FastClock(SimClock):
         return super().monotonic_us() + self.passed_us
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("nodes", [1, 3])
 @simulated
 async def test_a_vault_counts_only_the_days_on_which_a_node_ran(nodes):

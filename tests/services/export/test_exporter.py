@@ -184,6 +184,7 @@ async def test_a_folder_that_is_in_use_is_refused(tmp_path):
         await export(MemorySource({}), out)
 
 
+@pytest.mark.tier("medium")
 async def test_a_run_that_stops_at_any_step_is_completed_by_the_next(tmp_path, monkeypatch):
     """From the chosen call on, every change fails, so the run cannot clean up either."""
     before = named("a", "d/b", "z")

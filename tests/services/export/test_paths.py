@@ -48,6 +48,7 @@ def test_every_name_is_valid_and_stays_inside_the_folder(key, is_prefix, version
             assert not re.search("[/\x00-\x1f]", name) and len(name.encode()) <= 255
 
 
+@pytest.mark.tier("medium")
 @given(st.sets(KEYS, max_size=8))
 @example({"/" * 1023, "/" * 1024})
 def test_no_two_keys_or_versions_share_a_path(keys):

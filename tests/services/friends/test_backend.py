@@ -26,6 +26,7 @@ async def chunks(*pieces):
         yield piece
 
 
+@pytest.mark.tier("medium")
 async def test_files_are_written_read_listed_and_removed(pair, monkeypatch):
     monkeypatch.setattr(hosting, "PAGE_FILES", 2)
     backend, large = pair[1].backend(), os.urandom(8 * MIB + 5)

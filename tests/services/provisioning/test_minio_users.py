@@ -69,6 +69,7 @@ def test_each_user_can_do_what_it_could_in_minio(nodes):
     assert "publicAccess" not in node.asked("GetBucketInfo?globalAlias=later")
 
 
+@pytest.mark.tier("medium")
 def test_users_get_nothing_that_was_here_before(nodes):
     source, node = nodes
     node.asked("CreateBucket", {"globalAlias": "private"})

@@ -90,6 +90,7 @@ async def run(source, destination, report=None, **options):
 CONTENTS = st.dictionaries(st.text("abé", min_size=1, max_size=3), st.sampled_from("xy"))
 
 
+@pytest.mark.tier("medium")
 @given(CONTENTS, CONTENTS, st.randoms(use_true_random=False))
 def test_any_order_and_repeats_copy_each_difference_once(wanted, found, random):
     order = [*wanted, *random.sample(sorted(wanted), len(wanted) // 2)]

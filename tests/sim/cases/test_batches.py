@@ -88,6 +88,7 @@ def ignore_tickets(patching, services=None):
     patching.setattr(BlockService, "keep", older)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("kind", "nodes"), [("put", 3), ("put", 5), ("part", 3), ("encrypted", 3), ("copy", 3)]
 )
@@ -122,6 +123,7 @@ def test_many_blocks_share_their_syncs(kind, nodes, monkeypatch):
     run(test, nodes=nodes)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("blocks", "rate", "condition"), [(2, 1e6, None), (16, 1e6, ABSENT), (40, 20_000, None)]
 )
@@ -218,6 +220,7 @@ def test_an_upload_fails_if_two_replicas_find_their_disks_full_when_they_sync():
     run(test)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_slow", [False, True])
 def test_the_layout_changes_during_an_upload_and_does_not_wait_for_its_client(is_slow):
     async def test(cluster):
@@ -237,6 +240,7 @@ def test_the_layout_changes_during_an_upload_and_does_not_wait_for_its_client(is
     run(test, spare=2)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("crashes", [False, True])
 def test_an_upload_that_is_given_up_leaves_nothing(crashes):
     async def test(cluster):

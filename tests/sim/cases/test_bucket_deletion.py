@@ -184,6 +184,7 @@ def test_of_a_bucket_that_goes_nothing_comes_back() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_nobody_finishes_a_conditional_write_in_a_bucket_that_is_gone() -> None:
     """One node accepted the write, and was unreachable when the others found the bucket empty."""
 

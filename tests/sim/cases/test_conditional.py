@@ -137,6 +137,7 @@ def test_racers_beside_plain_writes_and_deletes() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_one_frozen_node_delays_nothing_beyond_a_deadline() -> None:
     async def test(cluster: Cluster) -> None:
         cluster.freeze(2)

@@ -113,6 +113,7 @@ def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", SIZES)
 def test_i37_a_failed_overwrite_leaves_what_was_there(size: str) -> None:
     """The coordinator is isolated when the write fails, whatever state its own copy is left in."""
@@ -156,6 +157,7 @@ def test_i41_a_deleted_key_is_listed_by_no_two_nodes_of_three() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_i15_one_silent_node_makes_nobody_wait() -> None:
     """Each operation runs while a node that would be queried first is frozen."""
 

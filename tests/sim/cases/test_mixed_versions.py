@@ -36,6 +36,7 @@ def of_a_newer_format(row: bytes) -> bytes:
     return packed
 
 
+@pytest.mark.tier("medium")
 def test_a_row_of_a_newer_format_is_refused_and_nothing_is_lost() -> None:
     """The row is written by one node and sent to another."""
 

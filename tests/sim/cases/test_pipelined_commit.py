@@ -102,6 +102,7 @@ def test_a_writer_without_the_block_offers_nothing(monkeypatch: pytest.MonkeyPat
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_what_was_read_stays_although_its_writer_never_heard_of_its_block() -> None:
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"old", None)

@@ -47,6 +47,7 @@ def in_cluster(level, *steps):
     run(main(), 3)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("level", range(FEATURE_LEVEL + 1))
 def test_a_setting_is_stored_only_if_every_node_supports_it(level):
     async def check(node):

@@ -83,6 +83,7 @@ def test_a_node_that_was_frozen_does_not_count_on_its_lease() -> None:
     play(act)
 
 
+@pytest.mark.tier("medium")
 def test_a_node_that_is_cut_off_stops_answering_in_time() -> None:
     async def act(scene: Scene) -> None:
         scene.cluster.isolate([2])

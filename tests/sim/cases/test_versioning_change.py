@@ -347,6 +347,7 @@ def test_a_conditional_write_that_meets_the_change_takes_effect_once(
     play(act)
 
 
+@pytest.mark.tier("medium")
 def test_enabling_waits_for_a_replica_whose_digest_takes_long(monkeypatch) -> None:
     async def act(scene: Scene) -> None:
         read, now = RowDigests._read, asyncio.get_running_loop().time

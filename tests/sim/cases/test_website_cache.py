@@ -193,6 +193,7 @@ async def test_a_new_page_does_not_inherit_the_age_of_its_missing_variants(site)
     assert int((await site.visit("/a.html")).age) <= 1
 
 
+@pytest.mark.tier("medium")
 @on_site(10)
 async def test_the_objects_lifetime_wins_and_ends_on_time_whatever_the_clock_says(site):
     for key, control, seconds in (("a", None, 10), ("b", "max-age=3", 3), ("c", "s-maxage=20", 20)):
@@ -212,6 +213,7 @@ async def test_the_objects_lifetime_wins_and_ends_on_time_whatever_the_clock_say
         site.here.clock.skew_us = 0
 
 
+@pytest.mark.tier("medium")
 @on_site(3600)
 async def test_every_write_through_this_node_is_visible_at_once(site):
     node, objects = site.node, site.node.objects
@@ -336,6 +338,7 @@ async def test_changes_of_the_bucket_apply_at_once_even_to_a_node_that_is_cut_of
         await site.visit("/a")
 
 
+@pytest.mark.tier("medium")
 @on_site(None)
 async def test_a_cached_version_whose_data_is_gone_is_looked_up_again(site):
     sizes = {"block": 200_000, "deleted": 200_001, "streamed": 300_000}
@@ -353,6 +356,7 @@ async def test_a_cached_version_whose_data_is_gone_is_looked_up_again(site):
     assert site.node.objects.website_cache.lookups["hit"] == hits + 2
 
 
+@pytest.mark.tier("medium")
 @on_site(3600)
 async def test_a_flood_of_missing_names_is_bounded_and_evicts_no_page(site):
     await site.put("a", b"page")

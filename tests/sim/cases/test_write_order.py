@@ -120,6 +120,7 @@ def ignore_newest_only(monkeypatch):
     monkeypatch.setattr(RowService, "_read", released)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("bucket", "older_replicas"),
     [(BUCKET, False), (VERSIONED, False), (SUSPENDED, False), (LIMITED, False), (VERSIONED, True)],
@@ -290,6 +291,7 @@ def test_writes_to_a_busy_key_take_two_round_trips_whatever_the_clocks():
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_quotas_and_long_histories_cost_no_further_round_trip():
     async def test(cluster):
         await add_bucket(cluster, LIMITED)

@@ -69,6 +69,7 @@ def test_a_set_of_tasks_has_the_same_order_in_every_run() -> None:
     assert loop.run(order()) == loop.run(order())
 
 
+@pytest.mark.tier("medium")
 def test_delayed_deletions_happen_during_a_fast_forward() -> None:
     """Otherwise, tests that blocks survive these delays would prove nothing."""
 
@@ -118,6 +119,7 @@ def test_on_a_busy_machine_timers_come_between_callbacks(busy: bool) -> None:
     simulate(replace(WORKLOADS["calm"], drive=drive, rest=None, turn_seconds=turns), 1)
 
 
+@pytest.mark.tier("medium")
 def test_workloads_are_not_idle() -> None:
     assert " create " in (told := story("conditional", 2)) and " swap " in told
     for kind in ("create", "swap"):

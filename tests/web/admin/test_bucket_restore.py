@@ -66,6 +66,7 @@ async def test_a_restore_adds_versions_and_a_second_one_does_nothing(bucket, mon
     assert await bucket.state() == damaged
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("page", [1, 3])
 async def test_every_earlier_state_of_a_prefix_can_be_restored(bucket, monkeypatch, page):
     monkeypatch.setattr(bucket_restore, "PAGE_VERSIONS", page)

@@ -109,6 +109,7 @@ async def browser(lone: Lone, tmp_path: Path) -> AsyncIterator[Browser]:
     await console.audit._saving
 
 
+@pytest.mark.tier("medium")
 async def test_the_console_asks_for_the_password_and_audits_as_declared(browser: Browser) -> None:
     async def is_password(text: str) -> bool:  # the real check is slow on purpose
         return text == PASSWORD

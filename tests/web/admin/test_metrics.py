@@ -88,6 +88,7 @@ def scrape(running: Node) -> Scraped:
         return Scraped(answer.read().decode())
 
 
+@pytest.mark.tier("medium")
 def test_real_traffic_moves_the_series_by_as_much(running: Node) -> None:
     key = running.create_key("k")
     s3 = boto3.client(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from garage_lite.core.metrics import SETS_MAX, Counter, Histogram, RequestMetrics
@@ -46,6 +47,7 @@ def test_a_histogram_is_cumulative_and_in_seconds() -> None:
     assert len(found) == 34 + 2
 
 
+@pytest.mark.tier("medium")
 def test_a_listener_has_three_series_and_overflow_is_marked() -> None:
     requests = RequestMetrics("host")
     for number in range(SETS_MAX + 2):

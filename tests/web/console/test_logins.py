@@ -47,6 +47,7 @@ def test_an_invalid_name_is_refused(node, name):
         node.asked("CreateAccount", {"name": name})
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(("name", "password"), [("tom", PASSWORD), ("admin", NODE_PASSWORD)])
 def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password):
     first, second = Visitor(node), Visitor(node, f"127.0.2.{len(name)}")
@@ -175,6 +176,7 @@ def test_the_last_administrator_stays_while_admin_has_no_password(node):
         node.claim()
 
 
+@pytest.mark.tier("medium")
 def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):
     key = new_member(node, "kept").ask("POST", "/v2/CreateKey", {})
     node.cli("backup", "create", str(tmp_path / "backup"), timeout=120)
@@ -201,6 +203,7 @@ def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):
             node.asked(operation, fields)
 
 
+@pytest.mark.tier("medium")
 def test_resetting_the_nodes_password_removes_its_second_factor_and_keeps_members(node):
     admin, member = Visitor(node), new_member(node, "stays")
     admin.log_in("", NODE_PASSWORD)

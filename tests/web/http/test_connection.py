@@ -111,6 +111,7 @@ async def test_a_big_body_is_whole_and_what_is_behind_it_is_answered(w: S3World,
         wire.close()
 
 
+@pytest.mark.tier("medium")
 async def test_no_more_is_received_than_is_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -87,6 +87,7 @@ async def serve_some_requests(directory):
     await port.stop()
 
 
+@pytest.mark.tier("medium")
 def test_an_aiohttp_with_other_private_names_is_served_with_one_warning(tmp_path):
     names = {*internals.HANDLER_ATTRIBUTES, "_drain_helper"}
     names |= {name for methods in internals.METHODS.values() for name in methods if name[0] == "_"}

@@ -129,6 +129,7 @@ async def test_nothing_works_without_the_password(w, monkeypatch, kind, key):
     assert (await w.send(link, 1)).status == (403 if kind == "upload" else 405)
 
 
+@pytest.mark.tier("medium")
 async def test_wrong_passwords_and_tokens_are_throttled(w, monkeypatch):
     first, second, third = [await w.link("folder", secret=b"right") for _ in "123"]
     now_us = w.clock.monotonic_us()

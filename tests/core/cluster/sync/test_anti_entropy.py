@@ -84,6 +84,7 @@ def test_equal_replicas_tell_each_other_little() -> None:
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_i36_a_big_partition_is_synced_by_bounded_messages(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

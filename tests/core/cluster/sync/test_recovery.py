@@ -115,6 +115,7 @@ def test_a_peer_that_hangs_keeps_nobody_from_what_another_says(
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_a_recovery_goes_on_after_a_restart() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
@@ -141,6 +142,7 @@ def test_a_recovery_goes_on_after_a_restart() -> None:
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -> None:
     """The tombstone was collected in the meantime, so no record of the deletion remains."""
 
@@ -188,6 +190,7 @@ def test_a_disk_that_lost_a_few_seconds_of_synced_writes_is_detected() -> None:
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_a_node_that_missed_the_end_of_tombstones_recovers() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
@@ -315,6 +318,7 @@ def test_a_node_alone_and_one_of_copies_of_one_never_recover() -> None:
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_a_node_whose_metadata_rots_gets_its_rows_from_its_peers() -> None:
     async def main() -> None:
         async with Syncing(3) as w:

@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.tombstones import DEAD_MS, RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
@@ -88,6 +90,7 @@ def test_i26_an_owner_that_is_away_for_a_while_is_waited_for() -> None:
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back() -> None:
     async def main() -> None:
         async with Syncing(3) as w:

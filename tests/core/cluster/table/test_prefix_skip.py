@@ -29,6 +29,7 @@ async def folders(w: Replicas, reader: int, delimiter: bytes = b"/") -> list[byt
     return page.prefixes
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_many_folders_are_one_question_to_one_other_node() -> None:
     async with Replicas(3) as w:

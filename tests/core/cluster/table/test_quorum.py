@@ -278,6 +278,7 @@ async def test_part_lists_come_with_the_version_that_a_read_repairs() -> None:
 # --- ranges
 
 
+@pytest.mark.tier("medium")
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(
@@ -329,6 +330,7 @@ def test_ranges_are_what_the_replicas_hold_together(
     run(main(), seed=3)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_thousand_rows_are_one_page() -> None:
     async with Replicas(3) as w:

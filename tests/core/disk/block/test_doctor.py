@@ -25,6 +25,7 @@ def checked(files: SimFiles, values: dict[str, bytes]) -> tuple[BlockCheck, Find
     return check, findings
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("seed", range(2))
 def test_a_power_cut_at_any_moment_leaves_sound_blocks(seed: int) -> None:
     async def every_state() -> int:

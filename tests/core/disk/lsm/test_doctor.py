@@ -137,6 +137,7 @@ STORE = a_store()
 FILES = [path for path in STORE.paths() if "spare" not in path and "sequence" not in path]
 
 
+@pytest.mark.tier("medium")
 @given(st.sampled_from(FILES), st.integers(0, 1 << 20), st.integers(0, 7), st.integers(0, 2))
 def test_flipped_bits_are_found_and_repaired(path: str, byte: int, bit: int, more: int) -> None:
     files = copied(STORE)
@@ -146,6 +147,7 @@ def test_flipped_bits_are_found_and_repaired(path: str, byte: int, bit: int, mor
     check_repair(files)
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(st.tuples(st.sampled_from(FILES), st.integers(0, 1 << 20)), max_size=3))
 def test_what_bad_sectors_leave_is_found_and_repaired(sectors: list[tuple[str, int]]) -> None:
     files = copied(STORE)
@@ -154,6 +156,7 @@ def test_what_bad_sectors_leave_is_found_and_repaired(sectors: list[tuple[str, i
     check_repair(files)
 
 
+@pytest.mark.tier("medium")
 @given(st.lists(st.tuples(st.sampled_from(FILES), st.integers(0, 1 << 20)), max_size=5))
 def test_torn_files_are_found_and_repaired(tears: list[tuple[str, int]]) -> None:
     files = copied(STORE)
@@ -176,6 +179,7 @@ def test_any_missing_file_leaves_the_rest(path: str) -> None:
     assert answers(files) is not None
 
 
+@pytest.mark.tier("medium")
 def test_every_flip_of_a_bit_of_the_manifest_is_undone() -> None:
     path = f"{DIRECTORY}/{MANIFEST}"
     before = answers(copied(STORE))

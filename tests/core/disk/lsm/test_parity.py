@@ -63,6 +63,7 @@ async def snapshot(store: MetadataStore) -> None:
     await store.snapshot("s")
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", DAMAGE)
 @pytest.mark.parametrize("use", [read_all, MetadataStore.scrub, snapshot])
 def test_any_page_is_repaired(kind: str, use: Callable[[MetadataStore], Awaitable[None]]) -> None:
@@ -199,6 +200,7 @@ def test_an_sstable_that_is_deleted_while_open_is_written_again() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_a_power_cut_during_a_repair_loses_nothing() -> None:
     async def scenario() -> None:
         damaged, path, _ = a_store()
@@ -400,6 +402,7 @@ def test_an_older_manifest_deletes_no_sstable(how: str, has_copy: bool) -> None:
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_either_manifest_suffices_after_a_power_cut() -> None:
     files, _, _ = a_store()
     rows = run(write_more(files, "compact"))

@@ -135,6 +135,7 @@ def test_deleted_rows_in_the_memtable_stop_counting_near_the_storage_limit() -> 
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_deleting_slowly_rewrites_a_bounded_multiple_of_the_store() -> None:
     async def scenario() -> None:
         store, model = await filled(SimFiles())

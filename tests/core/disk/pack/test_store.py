@@ -98,6 +98,7 @@ async def test_a_block_is_stored_once_and_compressed(tmp_path):
         assert not store.has(named(b"other"))
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", [3100, 8192, 200_000])
 @pytest.mark.parametrize("kept", [0, 1, 2, 3])
 async def test_space_comes_back_after_deletes(tmp_path, holes, size, kept):
@@ -113,6 +114,7 @@ async def test_space_comes_back_after_deletes(tmp_path, holes, size, kept):
         assert {copy.name.block for copy in await walk(store)} == set(map(named, live))
 
 
+@pytest.mark.tier("medium")
 async def test_reads_and_deletes_go_on_during_compaction(tmp_path, holes):
     contents = [noise(seed, 5000) for seed in range(300)]
     async with packed_blocks(FILES, tmp_path, pack_bytes=300_000) as store:

@@ -293,6 +293,7 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
                 assert isinstance(result, NodeError)
 
 
+@pytest.mark.tier("medium")
 async def test_gossip_of_many_nodes_is_bounded() -> None:
     async with nodes(2) as (a, b):
         await b.running.connect_to(a.peer)

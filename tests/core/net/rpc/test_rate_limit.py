@@ -102,6 +102,7 @@ def test_priorities_hold_under_a_limit_and_what_is_urgent_never_waits() -> None:
         run(scenario(), seed)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(("count", "times"), [(3, 1), (16, 2)])
 def test_blocks_get_through_at_the_least_rate_that_may_be_set(count: int, times: int) -> None:
     """Also checks more concurrent blocks at a slightly higher rate."""

@@ -280,6 +280,7 @@ async def test_the_index_has_pages_too(nodes: int) -> None:
         assert len(page.entries) == 3 and page.next_start == names[3]
 
 
+@pytest.mark.tier("medium")
 @settings(max_examples=25)
 @given(
     st.lists(st.text("ab\0é", max_size=3), max_size=12, unique=True),

@@ -81,6 +81,7 @@ def listing_of(model: Model, batch: int) -> Listing:
     return Listing(SortedRows(rows, batch))
 
 
+@pytest.mark.tier("medium")
 @given(MODELS, PREFIXES, DELIMITERS, st.integers(1, 16), st.integers(1, 6))
 async def test_pages_to_the_end_give_the_naive_listing(
     model: Model, prefix: bytes, delimiter: bytes, limit: int, batch: int
@@ -109,6 +110,7 @@ async def test_pages_to_the_end_give_the_naive_listing(
     assert met == expected
 
 
+@pytest.mark.tier("medium")
 @given(MODELS, PREFIXES, DELIMITERS, st.booleans(), st.integers(1, 4), st.data())
 async def test_any_marker_goes_on_with_the_greater_items(
     model: Model,
@@ -129,6 +131,7 @@ async def test_any_marker_goes_on_with_the_greater_items(
     ]
 
 
+@pytest.mark.tier("medium")
 @given(MODELS, PREFIXES, DELIMITERS, st.integers(1, 16), st.integers(1, 6))
 async def test_version_pages_to_the_end_give_the_naive_listing(
     model: Model, prefix: bytes, delimiter: bytes, limit: int, batch: int
@@ -230,6 +233,7 @@ async def test_many_old_versions_of_a_key_are_sought_past() -> None:
     assert rows.rows_read < 300
 
 
+@pytest.mark.tier("medium")
 async def test_a_page_of_versions_begins_at_its_marker() -> None:
     versions = [version(number, null=number == 50) for number in range(20_000, 0, -1)]
     rows = SortedRows(Model({b"a": versions, b"b": [version(1)]}).rows())

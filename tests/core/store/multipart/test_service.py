@@ -348,6 +348,7 @@ async def test_encrypted_parts(w: World) -> None:
     assert await w.get(b"key", 2000, 7000, customer_key=KEY) == WHOLE[2000:7000]
 
 
+@pytest.mark.tier("medium")
 async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
     """Part lists are keyed by end offset, so an empty part must not give two lists the same key."""
     upload_id = await create(w)
@@ -363,6 +364,7 @@ async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
     assert len(placed) == LIST_PARTS + 1
 
 
+@pytest.mark.tier("medium")
 async def test_ten_thousand_parts_with_the_longest_checksums(w: World) -> None:
     """All parts fit in one record. The rows are written directly, as their data does not matter."""
     upload_id = await create(w, checksum_algorithm="SHA256")

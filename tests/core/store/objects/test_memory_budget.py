@@ -122,6 +122,7 @@ class Dripping(Bytes):
         return await super().read()
 
 
+@pytest.mark.tier("medium")
 async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
     """Each holds only part of a block. With one permit per block they would wait for each other."""
     budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)
@@ -138,6 +139,7 @@ async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
         assert budget.free == budget.total
 
 
+@pytest.mark.tier("medium")
 async def test_stalled_clients_stop_nobody(tmp_path: Path) -> None:
     """Stalled uploads and downloads give up their memory to a client that makes progress."""
     budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)

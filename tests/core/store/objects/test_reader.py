@@ -20,6 +20,7 @@ def test_the_stall_timeout_shrinks_as_the_queue_grows():
     assert patience_seconds(500, 20) == 0.01
 
 
+@pytest.mark.tier("medium")
 async def test_500_stalled_readers_do_not_delay_another(tmp_path):
     """If each kept its block for half a second, the queue would take a minute."""
     async with World(tmp_path, budget=MemoryBudget(4 * BLOCK)) as w:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.workers.block.resync import failed_entries
@@ -58,6 +60,7 @@ def test_a_block_that_its_owners_do_not_want_goes_after_the_delay() -> None:
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_a_block_that_comes_back_while_it_is_offered_stays() -> None:
     async def scenario() -> None:
         node = await Node.open()

@@ -150,6 +150,7 @@ def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_a_read_only_directory_is_not_changed():
     async def scenario():
         node, _ = await with_garbage()
@@ -178,6 +179,7 @@ def test_a_read_only_directory_is_not_changed():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_conversion_is_paced_and_continues_after_a_restart():
     async def scenario():
         node, worker = await unconverted()

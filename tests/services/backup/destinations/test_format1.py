@@ -72,6 +72,7 @@ async def convert(host):
         await format1.convert(repository, writer)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_old_generation_stays_until_retention_drops_it():
     host = old_folder()

@@ -159,6 +159,7 @@ async def test_the_roots_that_a_node_wrote_are_remembered():
     assert mounts.known_roots(host, "/usb") == {}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_any_member_may_write_the_backup_of_a_cluster():
     host, members = SimHost(), [ME.owner.node, OTHER.owner.node]

@@ -83,6 +83,7 @@ async def test_swapped_packs_are_damaged(memory, has_index):
             await writer.blobs.read(name_of(noise(1)))
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_segments_of_padding_are_all_different_and_cannot_be_swapped():
     memory, size = Memory(ENCRYPTED), SEALED_SEGMENT_BYTES
@@ -203,6 +204,7 @@ async def test_nothing_is_pruned_after_the_temporary_disk_was_full(memory):
     assert memory.stored == before
 
 
+@pytest.mark.tier("medium")
 def test_the_work_of_the_database_grows_linearly(monkeypatch):
     monkeypatch.setattr(pack, "BLOBS_MAX", 2)
     counts = []

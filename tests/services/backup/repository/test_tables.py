@@ -77,6 +77,7 @@ async def test_every_generation_equals_its_dict(runs, batch, bounds):
             assert visited == {row for _, expected in kept for row in expected}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_steady_change_writes_a_small_share_and_leaves_few_chunks():
     memory, chance = Memory(), random.Random(1)

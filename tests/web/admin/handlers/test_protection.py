@@ -106,6 +106,7 @@ async def test_an_edited_preset_is_neither_listed_nor_changed(lone):
     assert policy(lone)["Statement"][:3] == edited["Statement"]
 
 
+@pytest.mark.tier("medium")
 async def test_a_full_policy_is_refused_and_the_key_keeps_its_permissions(lone):
     who = await target(lone)
     for number in range(20):

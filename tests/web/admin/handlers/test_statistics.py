@@ -78,6 +78,7 @@ async def test_a_node_that_tells_nothing(lone: Lone, told: dict[NodeId, dict[str
     assert "A precise estimate could not be given" in found["freeform"]
 
 
+@pytest.mark.tier("medium")
 async def test_health_counts_blocks_too(lone: Lone) -> None:
     """If blocks have one replica, losing a node makes its blocks unavailable."""
     await laid_out(lone, data_copies=1)

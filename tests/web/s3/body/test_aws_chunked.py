@@ -104,6 +104,7 @@ def test_no_byte_of_a_signed_body_can_be_changed(
     assert decoder.trailers == trailers
 
 
+@pytest.mark.tier("medium")
 @given(
     chunks=st.lists(st.binary(min_size=1, max_size=40), min_size=1, max_size=4),
     form=st.sampled_from(ChunkedVariant),

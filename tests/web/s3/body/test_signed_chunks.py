@@ -132,6 +132,7 @@ async def test_changed_content_of_a_large_chunk_is_not_stored(
     assert (await w.call("GET", "/bucket/k", headers=extra)).body == b"".join(chunks)
 
 
+@pytest.mark.tier("medium")
 async def test_changed_content_of_a_part_is_not_stored(w: S3World) -> None:
     begun = await w.call("POST", "/bucket/k", query="uploads=")
     upload = "uploadId=" + re.findall(r"<UploadId>([^<]+)<", begun.body.decode())[0]
@@ -143,6 +144,7 @@ async def test_changed_content_of_a_part_is_not_stored(w: S3World) -> None:
     assert b"<Part>" in (await w.call("GET", "/bucket/k", query=upload)).body
 
 
+@pytest.mark.tier("medium")
 async def test_large_chunks_are_not_hashed_on_the_event_loop(
     w: S3World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
