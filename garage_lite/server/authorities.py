@@ -10,6 +10,8 @@ import importlib
 import ssl
 from typing import Any
 
+from garage_lite.web.http.tls import accept_private_authorities
+
 
 def import_aiohttp() -> None:
     """Import aiohttp so that its default contexts load the authorities on first use.
@@ -31,6 +33,7 @@ def _load_on_first_use(self: ssl.SSLContext) -> None:
 
     def wrap_bio(*arguments: Any, **options: Any) -> ssl.SSLObject:
         self.set_default_verify_paths()
+        accept_private_authorities(self)
         vars(self).pop("wrap_bio", None)
         return self.wrap_bio(*arguments, **options)
 

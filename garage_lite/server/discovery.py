@@ -36,6 +36,7 @@ from garage_lite.core.wire.discovery.catalogs import (
     read_consul,
     read_kubernetes,
 )
+from garage_lite.web.http.tls import client_context
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -219,15 +220,12 @@ def _tls(
     if ca is None and certificate is None and not skip:
         return None
     try:
-        context = ssl.create_default_context()
+        context = client_context()
         if skip:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         elif ca is not None:
             context.load_verify_locations(ca)
-            # Python 3.13 and later reject a CA without the keyUsage extension by default. Older
-            # MicroK8s and EKS clusters have such a CA, and kubectl accepts it.
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if certificate is not None:
             context.load_cert_chain(certificate, key)
     except (OSError, ssl.SSLError) as error:

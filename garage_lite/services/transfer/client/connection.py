@@ -36,6 +36,7 @@ from garage_lite.services.transfer.client.documents import (
 )
 from garage_lite.services.transfer.client.endpoint import REGION, Endpoint
 from garage_lite.services.transfer.client.errors import RemoteError, quoted
+from garage_lite.web.http.tls import client_context
 from garage_lite.web.s3.auth.signer import Signer, has_blank_runs, query_string
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 
@@ -77,7 +78,7 @@ class _Route(NamedTuple):
 
 def trusting(ca_pem: str) -> ssl.SSLContext:
     """Return a context that also trusts `ca_pem`. This reads files. Raises InvalidArgument."""
-    context = ssl.create_default_context()
+    context = client_context()
     if ca_pem:
         try:
             context.load_verify_locations(cadata=ca_pem.encode("ascii", "ignore").decode())
