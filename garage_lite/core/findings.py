@@ -16,6 +16,8 @@ FINDINGS_MAX: Final = 1_000
 class Severity(Enum):
     NOTE = "note"
     """Harmless, or expected after a power failure."""
+    BEHIND = "behind"
+    """What a replica shows until it has received the writes that it missed."""
     DAMAGE = "damage"
 
 
@@ -42,11 +44,19 @@ class Findings:
     def damage(self, check: str, where: str, text: str) -> None:
         self._add(Finding(Severity.DAMAGE, check, where, text))
 
+    def incomplete(self, check: str, where: str, text: str, *, may_lag: bool) -> None:
+        """Report data that is absent or outdated, which is damage unless the replica may lag."""
+        self._add(Finding(Severity.BEHIND if may_lag else Severity.DAMAGE, check, where, text))
+
     def _add(self, finding: Finding) -> None:
         group = (finding.check, finding.severity.value)
         self.counts[group] += 1
         if self.counts[group] <= FINDINGS_MAX:
             self.reported.append(finding)
+
+    @property
+    def is_behind(self) -> bool:
+        return any(severity == Severity.BEHIND.value for _, severity in self.counts)
 
     @property
     def sound(self) -> bool:

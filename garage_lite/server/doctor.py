@@ -23,6 +23,7 @@ from garage_lite.core.block.markers import (
     encode_remembered,
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
+from garage_lite.core.block.resync import entry_key
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
 from garage_lite.core.disk.high_water import forget_marks, older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
@@ -49,6 +50,7 @@ from garage_lite.core.table.doctor import (
     REFERENCE_CHECK,
     AddRows,
     BlockPresence,
+    MayLag,
     RowCheckResult,
     check_rows,
     tombstone_queue_rows,
@@ -100,7 +102,7 @@ class DoctorResult:
     lost: list[str] = field(default_factory=list)
     """Descriptions of the rows that this run found lost, and that can't be rebuilt."""
     unreadable: list[str] = field(default_factory=list)
-    """The first objects that are listed, but that this node cannot read."""
+    """The first objects that are listed, but that damage makes unreadable on this node."""
     unreadable_count: int = 0
     open_losses: Sequence[Loss] = ()
     """The recorded losses that the owner has not accepted yet."""
@@ -261,16 +263,17 @@ def _check_contents(
             findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
             add([record])
 
+    may_lag = _lag_rule(found, lookup, owner)
+
     def place_of_block(block: BlockHash) -> BlockPresence:
         if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):
             return BlockPresence.ELSEWHERE
-        if packs.has(block) or blocks.has(block) or packs.find(block):
-            return BlockPresence.HERE
-        is_corrupt = packs.is_corrupt(block) or blocks.is_corrupt(block)
-        return BlockPresence.CORRUPT if is_corrupt else BlockPresence.MISSING
+        return _presence(found, blocks, packs, block, may_lag)
 
     now_us = offline_node.clock.now_us()
-    checked = check_rows(found, place_of_block, now_us, findings, add, has_peers=has_peers)
+    checked = check_rows(
+        found, place_of_block, now_us, findings, add, has_peers=has_peers, may_lag=may_lag
+    )
     if history is None and any(touches(*each, Table.NODE) for each in lost_ranges):
         text = "the cluster layout is lost, so a node without peers needs its role again"
         findings.damage(LAYOUT_CHECK, found.directory, text)
@@ -301,6 +304,35 @@ def _check_contents(
     new.replace_all_lost = not (result.lost or has_peers)
     new.flush()
     _record_loss(offline_node, found, result, is_rebuilt=new.replace_all_lost)
+
+
+def _lag_rule(found: ExaminedStore, lookup: Lookup | None, owner: bytes | None) -> MayLag:
+    """A node may lag in the partitions that another node stores too, also during a layout change.
+
+    If its files have lost rows, the loss explains what is absent, and it all counts as damage.
+    """
+    if lookup is None or owner is None or found.losses or found.manifest.damage:
+        return lambda partition, data: False
+    others = [node for node in lookup.nodes if node != owner]
+    return lambda partition, data: any(lookup.holds(node, partition, data=data) for node in others)
+
+
+def _presence(
+    found: ExaminedStore, blocks: BlockCheck, packs: PackCheck, block: BlockHash, may_lag: MayLag
+) -> BlockPresence:
+    if packs.has(block) or blocks.has(block):
+        return BlockPresence.HERE
+    if packs.find(block, may_lag=may_lag(partition_of(block), True)):
+        return BlockPresence.HERE
+    if packs.is_corrupt(block) or blocks.is_corrupt(block):
+        return BlockPresence.CORRUPT
+    # Single block files have no index, but a reference that comes without its block queues a fetch.
+    had_file = (
+        (found.manifest.format < FORMAT or blocks.counted > 0)
+        and _is_referenced(found, block)
+        and found.get(entry_key(block)) is None
+    )
+    return BlockPresence.GONE if packs.is_indexed(block) or had_file else BlockPresence.MISSING
 
 
 def _check_blocks(

@@ -293,7 +293,7 @@ class _SlowBody(Bytes):
         return await super().read()
 
 
-class _Client:
+class Writer:
     """Writes objects of every kind, and overwrites and deletes some."""
 
     def __init__(self, site: Site, node: Node) -> None:
@@ -376,7 +376,7 @@ async def _write(size: int, copies: int, rounds: tuple[int, int, int]) -> Stored
     await site.start()
 
     async def write(node: Node) -> Stored:
-        client = _Client(site, node)
+        client = Writer(site, node)
         await client.create_buckets()
         async with client.uploading("plain", "parts"), client.uploading("vault", "x", sse_s3=True):
             await client.add("a", rounds[0])

@@ -1,6 +1,7 @@
 """The `doctor` command: an offline check and repair of a stopped node's key, metadata and blocks.
 
 The exit code is 0 if the node is intact, 1 if there is damage, and 2 if the check could not run.
+A replica that is only behind the other nodes is intact.
 """
 
 from __future__ import annotations
@@ -112,6 +113,9 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     ]
     for finding in shown[:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
+    behind = [f for f in findings.reported if f.severity is Severity.BEHIND]
+    for finding in behind[:_SHOWN_MAX]:
+        print(f"not caught up: {finding.where}: {finding.text}")
     for warning in result.warnings:
         print(f"warning: {warning}")
     for (check, severity), count in sorted(findings.counts.items()):
@@ -125,10 +129,18 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     )
     if findings.sound and result.warnings:
         print(f"Sound: {looked}, but the last writes may be missing.")
+    elif findings.sound and findings.is_behind:
+        print(f"Sound: {looked}, but this copy is incomplete.")
     elif findings.sound:
         print(f"Sound: {looked}.")
     else:
         print(f"Checked {looked}. {_advice(result, repaired)}")
+    if findings.is_behind:
+        print(
+            "What is not caught up is normal for a node that missed some writes. The doctor cannot"
+            " see whether the other nodes have that data: start this node to let it catch up, and"
+            " then check `garage-lite troubles`."
+        )
     if result.open_losses and not result.has_other_copies:
         print(
             "The node reports this loss, and keeps unreferenced blocks and the last complete"
@@ -196,6 +208,7 @@ def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) ->
         "dataDirs": [directory.path for directory in offline_node.data_dirs],
         "blocksVerified": offline_node.verify,
         "sound": findings.sound,
+        "behind": findings.is_behind,
         "facts": result.facts,
         "counts": [
             {"check": check, "gravity": severity, "count": count}

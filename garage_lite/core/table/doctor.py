@@ -8,6 +8,10 @@ Versions and parts are the authority, and the check derives the rows that follow
 references, counters, the deep-version index and the resync queue. Losing a row can also uncover an
 older state of it, such as an unfinished write that has long been committed. The running node would
 delete the data of such a write, so the check settles it in favor of the version.
+
+A replica receives a version, its pages, references and blocks in separate messages, and a write
+needs only a quorum. Any of them may therefore be absent or outdated on an intact replica. Counters
+and indexes may not: each replica derives them in the same record as the rows that they follow.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ from typing import Final, NamedTuple, Protocol
 from garage_lite.core.block.resync import ResyncEntry, due_key, entry_key, resync_rows
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import FINDINGS_MAX, Findings
-from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.ids import BlockHash, BucketId, DataId, partition_of
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import (
     ENCRYPTION_OVERHEAD,
@@ -56,6 +60,9 @@ _MALFORMED: Final = (StorageFailed, ValueError, TypeError, LookupError)
 Row = tuple[bytes, bytes | None]
 AddRows = Callable[[Iterable[Row]], None]
 """Receives corrected rows. A value of None deletes its row, and a row may come more than once."""
+MayLag = Callable[[int, bool], bool]
+"""Says whether this node may have missed writes that another node has. It takes a partition, and
+whether the question is about its blocks and their references instead of its other rows."""
 
 
 class RowSource(Protocol):
@@ -82,6 +89,9 @@ class BlockPresence(Enum):
 
     HERE = "here"
     MISSING = "missing"
+    """Nothing shows that this node has stored the block."""
+    GONE = "gone"
+    """This node has recorded that it stored the block."""
     CORRUPT = "corrupt"
     ELSEWHERE = "elsewhere"
     """The block is assigned to other nodes."""
@@ -97,7 +107,7 @@ class RowCheckResult(NamedTuple):
     corrected: Mapping[str, int]
     """Number of corrections by description."""
     unreadable: list[str]
-    """The first objects that have a listed version which this node cannot read, as bucket/key."""
+    """The first objects with a listed version that damage makes unreadable here, as bucket/key."""
     unreadable_count: int
     vanished_count: int
     """Number of objects that the counters knew of and that have no row any more."""
@@ -112,13 +122,14 @@ def check_rows(
     add: AddRows = lambda rows: None,
     *,
     has_peers: bool = False,
+    may_lag: MayLag = lambda partition, data: False,
 ) -> RowCheckResult:
     """Check all rows, add every problem to `findings`, and pass the corrections to `add`.
 
-    With `has_peers`, the rows may lag behind those of other nodes, and the corrections are such
-    that any row of theirs wins a merge.
+    With `has_peers`, the corrections are such that any row of another node wins a merge. What a
+    missed write explains is reported as behind where `may_lag` allows it, and otherwise as damage.
     """
-    check = _RowChecker(rows, block_presence, now_us, findings, add, has_peers)
+    check = _RowChecker(rows, block_presence, now_us, findings, add, has_peers, may_lag)
     for key, value in _scan(rows, None):
         check.row(key, value)
     return check.finish()
@@ -167,6 +178,7 @@ class _RowChecker:
         findings: Findings,
         add: AddRows,
         has_peers: bool,
+        may_lag: MayLag,
     ) -> None:
         self._rows = rows
         self._block_presence = block_presence
@@ -174,6 +186,7 @@ class _RowChecker:
         self._findings = findings
         self._add = add
         self._has_peers = has_peers
+        self._may_lag = may_lag
         self._catalog = CatalogCheck()
         self._counted: Counter[int] = Counter()
         self._corrected: Counter[str] = Counter()
@@ -224,7 +237,7 @@ class _RowChecker:
                 self._resync_entry(key, decoded)
         except StorageFailed:  # The check of the files, or that of the other row, reports it.
             if table == Table.OBJECT:
-                self._report_unreadable(key, "part of its metadata can't be read")
+                self._report_unreadable(key, "part of its metadata can't be read", may_lag=False)
         if key in self._settled:
             self._settled.remove(key)
         elif spec.usage is not None:
@@ -261,9 +274,10 @@ class _RowChecker:
     def _check_data(self, key: bytes, version: ObjectVersion) -> None:
         overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
         pieces: list[tuple[DataId, int]] = []
+        may_lag = self._row_may_lag(key)
         if version.kind is VersionKind.INLINE:
             if self._rows.get(rowkeys.inline_row(bucket_of(key), version.id)) is None:
-                self._report_unreadable(key, "its content is missing")
+                self._report_unreadable(key, "its content is missing", may_lag=may_lag)
         elif version.kind is VersionKind.BLOCKS:
             pieces = [(DataId(version.id), version.size)]
         elif version.kind is VersionKind.MULTIPART:
@@ -271,10 +285,13 @@ class _RowChecker:
             pieces = [(part.data, part.size) for part in self._listed_parts(key, version)]
             if len(pieces) < version.parts:
                 text = f"{version.parts - len(pieces)} of its {version.parts} parts are missing"
-                self._report_unreadable(key, text)
+                self._report_unreadable(key, text, may_lag=may_lag)
         for data, size in pieces:
             for text in self._check_pages(key, data, size, (overhead,)):
-                self._report_unreadable(key, text)
+                self._report_unreadable(key, text, may_lag=may_lag)
+
+    def _row_may_lag(self, key: bytes) -> bool:
+        return self._may_lag(partition_of(bucket_of(key)), False)
 
     def _listed_parts(self, key: bytes, version: ObjectVersion) -> Iterator[PartEntry]:
         prefix = rowkeys.part_lists_prefix(bucket_of(key), version.id, version.part_lists_name)
@@ -315,18 +332,26 @@ class _RowChecker:
         presence = self._block_presence(block)
         if presence is BlockPresence.ELSEWHERE:
             return
+        row = rowkeys.block_ref_row(block, data)
+        stored = self._rows.get(row)
+        is_released = stored is not None and BlockRef.decode(stored).deleted
+        # A deleted reference may be ahead of the version's removal, even if it has only one copy.
+        may_lag = self._may_lag(partition_of(block), True) or (
+            is_released and self._row_may_lag(key)
+        )
         if presence is not BlockPresence.HERE:
-            self._report_unreadable(key, f"block {block.hex()} is {presence.value} here", "block")
+            state = "corrupt" if presence is BlockPresence.CORRUPT else "missing"
+            is_awaited = may_lag and presence is BlockPresence.MISSING
+            text = f"block {block.hex()} is {state} here"
+            self._report_unreadable(key, text, "block", may_lag=is_awaited)
             if self._rows.get(entry_key(block)) is None:
                 self._correct(
                     "missing blocks queued to be fetched", resync_rows(block, self._now_us)
                 )
-        row = rowkeys.block_ref_row(block, data)
-        stored = self._rows.get(row)
-        if stored is None or BlockRef.decode(stored).deleted:
+        if stored is None or is_released:
             text = f"its block {block.hex()} has no reference on this node"
-            self._findings.damage(REFERENCE_CHECK, self._name(key), text)
-            # A deletion from a peer may be ahead of the version's removal, and wins every merge.
+            self._findings.incomplete(REFERENCE_CHECK, self._name(key), text, may_lag=may_lag)
+            # A deletion from a peer wins every merge.
             if stored is None or not self._has_peers:
                 self._correct(
                     "block references rebuilt", [(row, BlockRef(bucket_of(key)).encode())]
@@ -349,10 +374,13 @@ class _RowChecker:
             self._settle(key, row, batch.rows.items())
 
     def _settle(self, key: bytes, row: bytes, rows: Iterable[Row]) -> None:
-        if row not in self._settled:
+        if row in self._settled:
+            return
+        text, may_lag = "its upload is recorded as unfinished", self._row_may_lag(key)
+        self._findings.incomplete(DERIVED_CHECK, self._name(key), text, may_lag=may_lag)
+        # A replica asks a quorum before it aborts a write, and its counters still include the row.
+        if not may_lag:
             self._settled.add(row)
-            text = "its upload is recorded as unfinished"
-            self._findings.damage(DERIVED_CHECK, self._name(key), text)
             self._correct("finished uploads marked as finished", rows)
 
     def _check_cascades(self) -> None:
@@ -370,8 +398,8 @@ class _RowChecker:
                 by_id[rowkeys.cascade_of(cascade)[1]].append(cascade)
             for key, used in self._used_ids():
                 for cascade in by_id.pop(used, ()):
-                    text = "the deletion of its data is queued"
-                    self._findings.damage(DERIVED_CHECK, self._name(key), text)
+                    text, may_lag = "the deletion of its data is queued", self._row_may_lag(key)
+                    self._findings.incomplete(DERIVED_CHECK, self._name(key), text, may_lag=may_lag)
                     self._correct("deletions of data in use canceled", [(cascade, None)])
 
     def _used_ids(self) -> Iterator[tuple[bytes, bytes]]:
@@ -430,9 +458,11 @@ class _RowChecker:
 
     # --- results
 
-    def _report_unreadable(self, key: bytes, text: str, check: str = "object") -> None:
-        self._findings.damage(check, self._name(key), text)
-        if table_of(key) == Table.OBJECT and self._last_unreadable != self._prefix:
+    def _report_unreadable(
+        self, key: bytes, text: str, check: str = "object", *, may_lag: bool
+    ) -> None:
+        self._findings.incomplete(check, self._name(key), text, may_lag=may_lag)
+        if not may_lag and table_of(key) == Table.OBJECT and self._last_unreadable != self._prefix:
             self._last_unreadable = self._prefix
             self._unreadable_count += 1
             if len(self._unreadable) < FINDINGS_MAX:

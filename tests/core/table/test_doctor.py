@@ -283,6 +283,55 @@ def test_an_older_pending_row_of_committed_data_is_removed(data: bytes) -> None:
     assert corrections(sound_rows() | {row: writing.encode()}) == {row: None}
 
 
+def lagging(rows: Values, place=here, may_lag=lambda partition, data: True) -> set[tuple[str, str]]:
+    findings = Findings()
+    check_rows(DictRows(rows), place, NOW_US, findings, has_peers=True, may_lag=may_lag)
+    return set(findings.counts)
+
+
+def test_a_replica_may_lack_any_row_that_an_object_needs() -> None:
+    checks = {Table.INLINE: "object", Table.PART_LIST: "object", Table.BLOCK_REF: "reference"}
+    for key in sound_rows():
+        if key[0] in checks:
+            rows = {other: value for other, value in sound_rows().items() if other != key}
+            assert lagging(rows) == {(checks[key[0]], "behind")}
+
+
+def test_a_replica_may_lack_a_block_unless_it_has_stored_it() -> None:
+    assert lagging(sound_rows(), lambda _: BlockPresence.MISSING) == {("block", "behind")}
+    for presence in (BlockPresence.GONE, BlockPresence.CORRUPT):
+        assert lagging(sound_rows(), lambda _, at=presence: at) == {("block", "damage")}
+
+
+def test_a_replica_may_have_missed_the_end_of_a_part_and_still_counts_it() -> None:
+    writing = Pending(PendingState.WRITING, 0, NodeId(b"n" * 32), b"boot")
+    rows = sound_rows() | {pending_row(BUCKET, DataId(b"q" * 16)): writing.encode()}
+    assert lagging(rows) == {("derived row", "behind"), ("counter", "damage")}
+    counted = Counters.decode(rows[counter_row(BUCKET)]).plus(Counters(pending=1))
+    rows[counter_row(BUCKET)] = counted.encode()
+    assert lagging(rows) == {("derived row", "behind")}
+    assert not corrections(rows, has_peers=True, may_lag=lambda partition, data: True)
+
+
+def test_a_replica_may_have_missed_a_deletion_even_if_blocks_have_one_copy() -> None:
+    def rows_only(partition: int, data: bool) -> bool:
+        return not data
+
+    block = BlockHash(b"y" * 32)
+    reference = block_ref_row(block, DataId(b"2" * 16))
+
+    def place(asked: BlockHash) -> BlockPresence:
+        return BlockPresence.MISSING if asked == block else BlockPresence.HERE
+
+    assert lagging(sound_rows(), place, rows_only) == {("block", "damage")}
+    rows = sound_rows() | {
+        reference: BlockRef(BUCKET, deleted=True).encode(),
+        cascade_row(BUCKET, b"2" * 16, CascadeKind.DATA): b"\x01",
+    }
+    behind = {(check, "behind") for check in ("block", "reference", "derived row")}
+    assert lagging(rows, place, rows_only) == behind
+
+
 def test_an_older_row_of_a_completed_upload_is_completed_again() -> None:
     row = upload_row(BUCKET, b"parts", VersionId(b"3" * 16))
     rows = repaired(sound_rows() | {row: Upload(UploadState.OPEN, 0, "GK").encode()})

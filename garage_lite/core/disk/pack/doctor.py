@@ -204,8 +204,15 @@ class PackCheck:
     def _exists(self, at: Location) -> bool:
         return at.end <= self._sizes.get(at.pack, 0)
 
-    def find(self, block: BlockHash) -> bool:
-        """Search the packs for a needed block that `has` denies, and return whether it is there."""
+    def is_indexed(self, block: BlockHash) -> bool:
+        """Return whether the index says that the block was stored, whether it is there or not."""
+        return self._packs.location(block) is not None
+
+    def find(self, block: BlockHash, *, may_lag: bool = False) -> bool:
+        """Search the packs for a needed block that `has` denies, and return whether it is there.
+
+        A replica that `may_lag` can have a record that it has deleted, or has never committed.
+        """
         record = next(filter(self._packs.is_good, self._packs.search(block)), None)
         if record is None:
             return False
@@ -214,7 +221,8 @@ class PackCheck:
             self._lacks_needed = True  # and the node would not scan this part when it starts
             self._lacks_reference |= not self._needed(block)
             text = f"it has block {block.hex()} at byte {at.offset}, but the index does not say so"
-            self._report_index(at.pack, text, is_damage=True)
+            may_lag &= not self.is_indexed(block)
+            self._findings.incomplete(INDEX_CHECK, self._path(at.pack), text, may_lag=may_lag)
         return True
 
     def is_corrupt(self, block: BlockHash) -> bool:
