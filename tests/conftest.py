@@ -22,6 +22,8 @@ from tests import process, tiers, timing
 from tests.requirements import require_programs
 from tests.seeds import SEED_OFFSET
 
+pytest_plugins = ["tests.cluster.peer_delay"]
+
 settings.register_profile(
     "ci",
     derandomize=not SEED_OFFSET,

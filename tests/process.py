@@ -167,12 +167,14 @@ class NodeProcess:
     def _admin_connection(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection("127.0.0.1", self.admin_port, timeout=ANSWER_SECONDS_MAX)
 
+    def admin_headers(self) -> dict[str, str]:
+        return {"authorization": f"Bearer {ADMIN_TOKEN}"}
+
     def asked(self, operation: str, body: object = None) -> Any:
         """Return the response of an Admin API operation. With a `body`, the request is a POST."""
         with contextlib.closing(self._admin_connection()) as connection:
-            headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
             method, text = ("GET", None) if body is None else ("POST", json.dumps(body).encode())
-            connection.request(method, f"/v2/{operation}", text, headers)
+            connection.request(method, f"/v2/{operation}", text, self.admin_headers())
             reply = connection.getresponse()
             content = reply.read()
             assert reply.status == 200, (operation, reply.status, content)

@@ -16,8 +16,9 @@ from pathlib import Path
 from tests.bench.callers import ECHO, Callers, Request
 from tests.bench.report import Processes
 from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
-from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled
+from tests.cluster.processes import ClusterNode, ProcessCluster
 from tests.sigv4 import Reply
 from tests.stored_blocks import pack_files, records_in
 
@@ -188,7 +189,7 @@ def memory_of(node: ClusterNode) -> Processes:
 def is_moved(cluster: ProcessCluster, wanted: set[str]) -> bool:
     """Return whether each of the `wanted` blocks is on exactly three nodes after the move."""
     time.sleep(1)
-    if not is_settled(cluster.nodes[0]):
+    if not is_layout_stable(cluster.nodes[0]):
         return False
     held = [wanted & blocks_of(node).keys() for node in cluster.nodes]
     copies = Counter(name for names in held for name in names)

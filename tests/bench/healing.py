@@ -16,8 +16,9 @@ from tests.bench.callers import Callers
 from tests.bench.cluster_trouble import CALM_SECONDS, MIB, blocks_of, memory_of, tell
 from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
 from tests.bench.wire import Request, drive, request
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
-from tests.cluster.processes import ClusterNode, is_settled
+from tests.cluster.processes import ClusterNode
 from tests.sigv4 import Client
 
 OBJECTS = ((10_000, 1000), (1000, 30_000), (4, 8 * MIB))
@@ -52,7 +53,7 @@ def healing(asked: argparse.Namespace, directory: Path) -> None:
         first.cli("layout", "assign", "-z", "zone2", "-c", "10G", "--replace", hurt.id(), new.id())
         first.cli("layout", "apply", "--version", "2")
         goals = {
-            "rows have moved": lambda: is_settled(first),
+            "rows have moved": lambda: is_layout_stable(first),
             "blocks have moved": lambda: wanted <= blocks_of(new).keys(),
             "the old node is empty": lambda: not blocks_of(hurt),
         }

@@ -21,8 +21,9 @@ from tests.bench.callers import Callers
 from tests.bench.cluster_trouble import CALM_SECONDS, blocks_of, memory_of, tell
 from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
 from tests.bench.wire import Request, drive, request
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
-from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, start_together
+from tests.cluster.processes import ClusterNode, ProcessCluster, start_together
 from tests.waiting import until
 
 SECONDS_MAX = 7200.0
@@ -82,7 +83,9 @@ def fill(cluster: ProcessCluster, count: int, size: int) -> None:
     first.apply_layout(2, *(cluster.nodes[n].role(f"zone{n}") for n in (1, 2)))
     for node in cluster.nodes[1:3]:
         until(
-            lambda node=node: len(blocks_of(node)) >= count and has_rows(node) and is_settled(node),
+            lambda node=node: (
+                len(blocks_of(node)) >= count and has_rows(node) and is_layout_stable(node)
+            ),
             SECONDS_MAX,
             pause=POLL_SECONDS,
         )

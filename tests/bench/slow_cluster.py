@@ -83,9 +83,4 @@ def _proxy(
 def make_bucket(cluster: ProcessCluster) -> None:
     reply = client_of(cluster.nodes[0], cluster.key).call("PUT", BUCKET)
     assert reply.status == 200, reply
-    for node in cluster.nodes:
-        cluster.until(lambda node=node: _has_bucket(cluster, node))  # type: ignore[misc]
-
-
-def _has_bucket(cluster: ProcessCluster, node: ClusterNode) -> bool:
-    return client_of(node, cluster.key).call("HEAD", BUCKET).status == 200
+    cluster.settle()

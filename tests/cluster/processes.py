@@ -16,8 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from tests.cluster.agreement import settle
 from tests.cluster.machines import Machine, machines
 from tests.process import ADMIN_TOKEN, ANSWER_SECONDS_MAX, REGION, Key, NodeProcess, free_ports
+from tests.stored_blocks import stored_blocks
 from tests.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
@@ -121,6 +123,23 @@ class ClusterNode(NodeProcess):
     def thaw(self) -> None:
         self._signal(signal.SIGCONT)
 
+    @contextlib.contextmanager
+    def files_at_rest(self) -> Iterator[Path]:
+        """Provide the node's directory, and suspend the node meanwhile if it is running.
+
+        A running node renames, rewrites and removes files at any moment.
+        """
+        with contextlib.ExitStack() as undo:
+            if self.process is not None:
+                self.freeze()
+                undo.callback(self.thaw)
+            yield self.directory
+
+    def stored_blocks(self) -> set[bytes]:
+        """Return the hashes of the blocks on the node's disk, whatever its index says."""
+        with self.files_at_rest() as directory:
+            return set(stored_blocks(directory / "data"))
+
     def _signal(self, number: signal.Signals) -> None:
         assert self.process is not None, "not running"
         os.kill(self.process.pid, number)
@@ -151,11 +170,6 @@ class ClusterNode(NodeProcess):
 
     def _command(self) -> list[str]:
         return [*self.machine.prefix, *super()._command()]
-
-
-def is_settled(node: ClusterNode) -> bool:
-    """Return whether `node` knows of no layout change in progress."""
-    return not node.asked("GetClusterLayoutHistory")["updateTrackers"]
 
 
 def start_together(nodes: Sequence[NodeProcess]) -> None:
@@ -189,13 +203,21 @@ class ProcessCluster:
         self.until_connected()
 
     def lay_out(self, nodes: Sequence[ClusterNode]) -> None:
-        """Give `nodes` a role and create an access key. Returns when every node has both."""
+        """Give `nodes` a role and create an access key. Returns when the nodes agree."""
         first = self.nodes[0]
         first.apply_layout(1, *(node.role(f"zone{number}") for number, node in enumerate(nodes)))
         self.until(lambda: all(n.asked("GetClusterLayout")["version"] for n in self.nodes))
         key = first.asked("CreateKey", {"name": "load", "allow": {"createBucket": True}})
         self.key = Key(key["accessKeyId"], key["secretAccessKey"])
-        self.until(lambda: all(n.asked("ListKeys") for n in self.nodes))
+        self.settle()
+
+    def settle(self, seconds: float = CONNECTED_SECONDS_MAX) -> None:
+        """Wait until the running nodes agree on the layout, the catalog, the rows and the blocks.
+
+        An acknowledged write may have reached only a quorum. Call this before a test relies on a
+        particular replica, but not before it checks what every node must answer at once.
+        """
+        settle(self.nodes, seconds)
 
     def until_connected(self) -> None:
         """Wait until every node is connected to all others."""
@@ -205,7 +227,7 @@ class ProcessCluster:
         def logs() -> str:
             return "\n".join(node.log_tail() for node in self.nodes if node.log.exists())
 
-        return until(holds, seconds, pause=0.2, log=logs)
+        return until(holds, seconds, pause=0.1, log=logs)
 
     def stop(self) -> None:
         for node in self.nodes:

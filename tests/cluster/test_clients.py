@@ -14,10 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import BotoClient, Client, RcloneClient
 from tests.cluster.load import BUCKET, Values, Worker, ask, read_all
 from tests.cluster.machines import can_make_namespaces
-from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
+from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
 from tests.sim.harness.checkers import not_linearizable
 from tests.sim.harness.history import Outcome
@@ -124,7 +125,7 @@ def replace(cluster: ProcessCluster, dead: ClusterNode, spare: ClusterNode) -> N
     first.apply_layout(2, spare.role("zone2"), without=[dead])
     cluster.until(lambda: not is_up(dead, seen_by=first))
     first.asked("ClusterLayoutSkipDeadNodes", {"version": 2, "allowMissingData": False})
-    cluster.until(lambda: is_settled(first), SETTLED_SECONDS)
+    cluster.until(lambda: is_layout_stable(first), SETTLED_SECONDS)
 
 
 def is_up(node, seen_by):

@@ -53,10 +53,10 @@ def test_a_duplicate_node_serves_nothing_while_the_original_runs(
         assert client.call("PUT", BUCKET, "key", body=b"x" * 5000).status == 200
         client.close()
         assert statuses(asked(whole, copied)) == SERVED
-        copied.freeze()  # A running node renames files.
-        for name in ("meta", "data"):
-            shutil.copytree(copied.directory / name, twin.directory / name, dirs_exist_ok=True)
-        copied.thaw()
+        whole.settle()
+        with copied.files_at_rest() as directory:
+            for name in ("meta", "data"):
+                shutil.copytree(directory / name, twin.directory / name, dirs_exist_ok=True)
         twin.start()
         cluster.until(lambda: TOLD in twin.log.read_text())
         replies = asked(whole, twin)

@@ -15,14 +15,13 @@ from botocore.exceptions import ClientError
 
 from tests.clients.conftest import need
 from tests.cluster.admin_api import call, is_recovering
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import (
     ClusterNode,
     ProcessCluster,
-    is_settled,
     process_cluster,
 )
-from tests.stored_blocks import stored_blocks
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
 MOVED_SECONDS_MAX = 180
@@ -61,6 +60,7 @@ def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ProcessC
         for name, content in OBJECTS.items():
             client.put_object(Bucket="photos", Key=name, Body=content)
         call(made.nodes[0], "UpdateAlertSettings", '{"awaySeconds": 1}')
+        made.settle()
         yield made
 
 
@@ -79,11 +79,11 @@ def test_a_node_is_off_for_good_and_another_takes_its_place(cluster: ProcessClus
     do(first, action(first, "node_off", "replace_node"))
     cluster.until(lambda: trouble(first, "layout_stuck") is not None)
     do(first, action(first, "layout_stuck", "skip_dead"))
-    cluster.until(lambda: is_settled(first), MOVED_SECONDS_MAX)
+    cluster.until(lambda: is_layout_stable(first), MOVED_SECONDS_MAX)
     cluster.until(lambda: first.asked("ListClusterTroubles")["troubles"] == [])
     assert gone not in json.dumps(first.asked("GetClusterLayout")["roles"])
     cluster.until(lambda: first.asked("ListClusterTroubles")["notices"] == [], MOVED_SECONDS_MAX)
-    blocks = [set(stored_blocks(n.directory / "data")) for n in (first, spare)]
+    blocks = [node.stored_blocks() for node in (first, spare)]
     assert blocks[0] and blocks[0] == blocks[1], "all is well only once the new node has its copies"
     cluster.until(lambda: first.asked("ListClusterTroubles")["safety"]["leastCopies"] == 3)
     assert holds_all(cluster, spare)
@@ -116,7 +116,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     monkeypatch.setenv("GARAGE_LITE_RECOVERY_PHRASE", phrase[1].upper())
     assert "It keeps the blocks in" in broken.cli("recovery-kit", "restore", str(kit))
     broken.start()
-    assert (broken.directory / "meta" / "node_key.pub").read_bytes().hex() == identifier
+    assert list(broken.asked("GetNodeInfo?node=self")["success"]) == [identifier]
     cluster.until(lambda: broken.connections() == 2)
     cluster.until(lambda: trouble(first, "node_off") is None)
     with pytest.raises(AssertionError, match="another node is running"):

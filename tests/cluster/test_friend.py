@@ -6,7 +6,7 @@ import os
 import subprocess
 
 from tests.cluster.load import BUCKET, ask, client_of
-from tests.cluster.processes import is_settled, process_cluster
+from tests.cluster.processes import process_cluster
 from tests.process import PROGRAM
 from tests.services.friends.boxes import PASSPHRASE, wipe
 
@@ -17,7 +17,6 @@ def test_a_wiped_backup_is_read_from_a_cluster_with_a_node_down(tmp_path):
     """The two roles share one cluster, to save three nodes."""
     with process_cluster(tmp_path) as cluster:
         cluster.start()
-        cluster.until(lambda: all(map(is_settled, cluster.nodes)))
         host, guest, other = cluster.nodes
         assert ask(guest, cluster.key, "PUT").status == 200
         with contextlib.closing(client_of(guest, cluster.key)) as client:

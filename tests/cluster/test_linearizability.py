@@ -57,7 +57,6 @@ def test_a_busy_key_is_linearizable_on_stalling_links(tmp_path):
     with slow_cluster(tmp_path, delay_ms=5, mbps=1000, stall_ms=STALL_MS) as cluster:
         nodes, key, values = cluster.nodes, cluster.key, Values()
         assert ask(nodes[0], key, "PUT").status == 200
-        cluster.until(lambda: all(ask(node, key, "GET").status == 200 for node in nodes))
         workers = [MixedWorker(f"client {n}", nodes, key, values, [KEY]) for n in range(CLIENTS)]
 
         def is_covered():

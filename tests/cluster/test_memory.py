@@ -31,9 +31,8 @@ def peak_bytes(node: ClusterNode) -> int:
 
 
 def stored_bytes(node: ClusterNode) -> int:
-    with contextlib.suppress(FileNotFoundError):  # compaction has just removed a pack
-        return int(pack_bytes(node.directory / "data"))
-    return stored_bytes(node)
+    with node.files_at_rest() as directory:
+        return int(pack_bytes(directory / "data"))
 
 
 @pytest.mark.timeout(900)

@@ -10,7 +10,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.losses import record_loss
 from garage_lite.core.health.losses import Loss, LossKind
 from tests.cluster.load import BUCKET, ask
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.release.answers import parse_xml
 from tests.release.features import REMOTE_KEY, remote_server
 from tests.release.nodes import ROOT, TreeNode, program
@@ -37,7 +37,6 @@ def test_deletions_wait_until_the_loss_is_accepted(tmp_path, count):
     try:
         with remote_server(tmp_path / "remote") as remote:
             cluster.start()
-            cluster.until(lambda: all(map(is_settled, nodes)))
             call("PUT")
             call("PUT", "early")
             first.cli("meta", "snapshot")
@@ -92,7 +91,6 @@ def test_a_restored_node_keeps_newer_copies_until_the_owner_confirms(tmp_path, l
     try:
         with remote_server(tmp_path / "remote") as remote:
             cluster.start()
-            cluster.until(lambda: is_settled(node))
             for key in ("", "early", "other"):
                 call("PUT", key)
             node.cli("backup", "create", folder)

@@ -1,4 +1,7 @@
-"""Tests the manual's cluster administration procedures on real processes."""
+"""Tests the manual's cluster administration procedures on real processes.
+
+After a procedure, the nodes must move the data by themselves, so the tests do not call `settle`.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +14,15 @@ import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
 from tests.cluster.admin_api import is_recovering
+from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import BUCKET, client_of
 from tests.cluster.processes import (
     ClusterNode,
     ProcessCluster,
-    is_settled,
     process_cluster,
     start_together,
 )
 from tests.services.export.folders import contents
-from tests.stored_blocks import stored_blocks
 
 OBJECTS = {
     f"object {number}": bytes([number]) * (200 if number % 2 else 1_500_000) for number in range(12)
@@ -38,7 +40,8 @@ def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ProcessC
     with process_cluster(tmp_path, count=getattr(request, "param", 4)) as made:
         made.start(laid_out=3)
         fill(made)
-        made.until(lambda: all(blocks_on(node) == BLOCKS for node in made.nodes[:3]))
+        made.settle()
+        assert [blocks_on(node) for node in made.nodes[:3]] == [BLOCKS] * 3
         yield made
 
 
@@ -83,7 +86,7 @@ def health(node: ClusterNode) -> str:
 
 
 def blocks_on(node: ClusterNode) -> int:
-    return len(stored_blocks(node.directory / "data"))
+    return len(node.stored_blocks())
 
 
 def worker(node: ClusterNode, name: str) -> str:
@@ -107,7 +110,7 @@ def test_a_node_is_drained_and_turned_off(cluster: ProcessCluster) -> None:
     first.cli("layout", "assign", "-z", "zone2", "-c", "10G", coming.id())
     first.cli("layout", "remove", leaving.id())
     first.cli("layout", "apply", "--version", "2")
-    cluster.until(lambda: is_settled(first), MOVED_SECONDS)
+    cluster.until(lambda: is_layout_stable(first), MOVED_SECONDS)
     cluster.until(lambda: is_drained(leaving, seen_by=first), MOVED_SECONDS)
     assert f"can be turned off: {leaving.id()[:16]}" in first.cli("layout", "history")
     cluster.until(lambda: blocks_on(leaving) == 0, MOVED_SECONDS)
@@ -129,7 +132,7 @@ def test_a_dead_node_is_replaced(cluster: ProcessCluster) -> None:
     waits = first.cli("layout", "history")
     assert "Waiting for these nodes to acknowledge version #2: " in waits
     first.cli("layout", "skip-dead-nodes", "--version", "2")
-    cluster.until(lambda: is_settled(first), MOVED_SECONDS)
+    cluster.until(lambda: is_layout_stable(first), MOVED_SECONDS)
     cluster.until(lambda: blocks_on(spare) == BLOCKS, MOVED_SECONDS)
     cluster.nodes[1].kill()
     cluster.nodes[1].start()
@@ -199,7 +202,8 @@ def test_blocks_have_fewer_copies_than_metadata(tmp_path: Path) -> None:
         first, second, third = made.nodes
         assert "Data replication factor: 2" in first.cli("layout", "show")
         fill(made)
-        made.until(lambda: sum(blocks_on(node) for node in made.nodes) == 2 * BLOCKS)
+        made.settle()
+        assert sum(blocks_on(node) for node in made.nodes) == 2 * BLOCKS
         for node in made.nodes:
             check_objects(made, node)
         third.kill()
@@ -229,7 +233,7 @@ def test_one_node_becomes_three(tmp_path: Path) -> None:
             first.cli("layout", "assign", "-z", f"zone{number}", "-c", "10G", node.id())
         assert "replicated 3 times on at least 3 distinct zones" in first.cli("layout", "show")
         first.cli("layout", "apply", "--version", "2")
-        made.until(lambda: all(map(is_settled, made.nodes)), MOVED_SECONDS)
+        made.until(lambda: all(map(is_layout_stable, made.nodes)), MOVED_SECONDS)
         assert blocks_on(first) == BLOCKS
         made.until(lambda: all(blocks_on(node) == BLOCKS for node in others), MOVED_SECONDS)
         first.kill()

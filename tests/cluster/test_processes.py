@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.load import ask
-from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
+from tests.cluster.processes import ProcessCluster, process_cluster, start_together
 from tests.cluster.steady_load import unanswered, under_load
 
 TROUBLE_SECONDS = 3.0
@@ -24,12 +24,8 @@ def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
         made.start()
         reply = ask(made.nodes[0], made.key, "PUT")
         assert reply.status == 200, reply
-        made.until(lambda: all(_knows_bucket(made, node) for node in made.nodes))
+        made.settle()
         yield made
-
-
-def _knows_bucket(cluster: ProcessCluster, node: ClusterNode) -> bool:
-    return ask(node, cluster.key, "HEAD").status == 200
 
 
 @pytest.mark.timeout(600)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.durability.small_disk import small_disk
 from tests.release.nodes import ROOT, TreeNode
 
@@ -22,5 +22,4 @@ def nodes_on_small_disks(tmp_path, count, tree=ROOT, mib=DISK_MIB):
             nodes.append(node)
         cluster = ProcessCluster(nodes)
         cluster.start()
-        cluster.until(lambda: all(map(is_settled, nodes)))
         yield cluster

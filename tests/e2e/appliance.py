@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import json
 import re
@@ -102,6 +103,15 @@ class Appliance(NodeProcess):
         request = json.dumps({"name": name, "allow": {"createBucket": True}})
         key = json.loads(self.cli("json-api", "CreateKey", request))
         return Key(key["accessKeyId"], key["secretAccessKey"])
+
+    def admin_headers(self) -> dict[str, str]:
+        return {"authorization": f"Bearer {self._admin_token}"}
+
+    @functools.cached_property
+    def _admin_token(self) -> str:
+        """An appliance has no token in its configuration, so the CLI creates one."""
+        request = json.dumps({"name": "tests", "scope": ["*"]})
+        return json.loads(self.cli("json-api", "CreateAdminToken", request))["secretToken"]
 
     def restart(self) -> None:
         self.stop()

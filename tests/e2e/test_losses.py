@@ -39,8 +39,8 @@ def go_back_and_lose_a_pack(node: ConsoleNode) -> str:
         assert client.call("PUT", f"{objects}/content", content, key=key).status == 200
 
     upload(NAME)
-    (first,) = pack_files(node.directory / "data")
     node.stop()
+    (first,) = pack_files(node.directory / "data")
     node.start()
     node.cli("meta", "snapshot")
     upload("later")

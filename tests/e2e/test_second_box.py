@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from tests.cluster.agreement import settle
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, opened, picture
 from tests.process import NodeProcess, without_secret
@@ -42,7 +43,7 @@ def to_the_cluster_page(page: Page, box: Appliance) -> None:
 
 
 def roles(box: Appliance) -> list[str]:
-    layout = json.loads(box.cli("json-api", "GetClusterLayout"))
+    layout = box.asked("GetClusterLayout")
     return sorted(role["zone"] for role in layout["roles"])
 
 
@@ -72,6 +73,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         expect(title).to_have_text("Your node is ready", timeout=60_000)
         expect(page.get_by_text("Add nodes only if")).to_have_count(0)
         limit_the_line(page, second)
+    settle(boxes)
     assert roles(first) == roles(second) == ["home", "parents"]
     layout = json.loads(second.cli("json-api", "GetClusterStatus"))
     assert layout["layoutVersion"] == 2
@@ -106,7 +108,7 @@ def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) 
     (tmp_path / "again" / "meta").mkdir(parents=True)
     again = NodeProcess(tmp_path / "again")
     without_secret(again)
-    shutil.copy(next(second.storage.rglob("joined.toml")), tmp_path / "again" / "meta")
+    shutil.copy(second.storage / "meta" / "joined.toml", tmp_path / "again" / "meta")
     try:
         again.start()
         name = again.cli("node", "id", "-q")[:16]
@@ -121,15 +123,13 @@ def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:
     first, second = boxes
     invitation = first.cli("node", "invite", "-q").strip()
     second.set_up(zone="parents", cluster="join", join=invitation)
+    settle(boxes)
     second.kill()
     shutil.rmtree(second.directory / "state")
     second.code_file.unlink(missing_ok=True)  # this file was on the card too
     second.start()
     second.set_up(zone="parents")
-    until(
-        lambda: json.loads(first.cli("json-api", "GetClusterHealth"))["connectedNodes"] >= 2,
-        log=second.log_tail,
-    )
+    settle(boxes)
     assert roles(first) == roles(second) == ["home", "parents"]
 
 

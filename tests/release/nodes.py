@@ -97,20 +97,11 @@ def wait_until_healthy(cluster):
     cluster.until(lambda: all(n.asked("GetClusterHealth")["status"] == "healthy" for n in nodes))
 
 
-def sync_tables(cluster):
-    """Bring every replica up to date. An acknowledged write may have reached only a quorum."""
+def damage_found(node, *, may_lag=False):
+    """Run `doctor` on a stopped node, and return each finding of damage as a line of text.
 
-    def has_finished(node):
-        (workers,) = node.asked("ListWorkers?node=self", {})["success"].values()
-        (worker,) = (each for each in workers if each["name"] == "Table sync worker")
-        return worker["state"] == "idle" and not worker["queueLength"]
-
-    cluster.nodes[0].cli("repair", "-a", "--yes", "tables")
-    cluster.until(lambda: all(map(has_finished, cluster.nodes)))
-
-
-def damage_found(node):
-    """Run `doctor` on a stopped node, and return each finding of damage as a line of text."""
+    Unless the node `may_lag`, that includes whatever it lacks because it is behind.
+    """
     report = node.directory / "doctor.json"
     report.unlink(missing_ok=True)
     command = [*program(ROOT), "-c", node.config, "doctor", "--blocks", "--report", report]
@@ -118,7 +109,10 @@ def damage_found(node):
     assert done.returncode in (0, 1) and report.exists(), done.stderr
     result = json.loads(report.read_text())
     assert result["facts"]["blockFiles"] > 0
-    return [f"{f['where']}: {f['text']}" for f in result["findings"] if f["gravity"] == "damage"]
+    harmless = ("note", "behind") if may_lag else ("note",)
+    found = [f for f in result["findings"] if f["gravity"] not in harmless]
+    assert found or done.returncode == 0, done.stdout
+    return [f"{f['where']}: {f['text']}" for f in found]
 
 
 def request(port, method, target, headers=None, body=None):

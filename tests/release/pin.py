@@ -27,7 +27,7 @@ import time
 from pathlib import Path
 
 from garage_lite import __version__
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
 from tests.release import backups, interface
 from tests.release.answers import changed_answers
@@ -41,7 +41,6 @@ SCRATCH = Path("/srv")
 HOST_NAME = "pinned"
 RPC_PORT = 11_901
 """Below the ports that tests use, because a pinned node dials its peers' old addresses."""
-_SETTLE_SECONDS = 3
 
 
 def write_interface(target):
@@ -52,7 +51,7 @@ def write_interface(target):
         (target / f"{name}.txt").write_text("".join(f"{entry}\n" for entry in sorted(entries)))
 
 
-def fill(node, metadata_dirs, peer=None):
+def fill(node, metadata_dirs, peer=None, settle=lambda: None):
     """Write the data set, with rows in both SSTables and the WAL, and return its manifest."""
     data = PeopleDataset(node)
     data.write_catalog()
@@ -87,7 +86,7 @@ def fill(node, metadata_dirs, peer=None):
     saved = [key["id"] for key in data.ask("ListClusterKeys")["keys"]]
     data.admin("MarkClusterKeysSaved", {"ids": saved})
     data.expect("/v2/ListRecoveryKits", api="admin")
-    time.sleep(_SETTLE_SECONDS)  # for the last replica and the counters to catch up
+    settle()
     assert not data.admin("CreateMetadataSnapshot", node="*")["error"]
     data.call("PUT", AFTER_SNAPSHOT["path"], b"later")
     return {
@@ -134,13 +133,14 @@ def write_cluster(target):
     cluster, first = ProcessCluster(nodes), nodes[0]
     try:
         cluster.start()
-        cluster.until(lambda: all(map(is_settled, nodes)))
         code = first.cli("setup-code", "--directory", str(first.directory / "meta")).strip()
         assert post_form(first, "/setup/claim", code=code, password=PASSWORD).status == 303
-        manifest = fill(first, [node.directory / "meta" for node in nodes], nodes[1])
+        metadata_dirs = [node.directory / "meta" for node in nodes]
+        manifest = fill(first, metadata_dirs, nodes[1], cluster.settle)
         for node in nodes:
             assert not (changed := changed_answers(node, manifest)), changed
         ids = [node.id() for node in nodes]
+        cluster.settle()
         for node in nodes:
             node.stop()
     finally:

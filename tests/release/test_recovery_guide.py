@@ -8,12 +8,11 @@ import re
 import pytest
 
 from tests.cluster.clients import boto_client
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.released_code import released_tree  # noqa: F401 - a fixture
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 4000, 40_000)}
-SECONDS_MAX = 120
 
 
 def commands(heading, **values):
@@ -59,11 +58,11 @@ def cluster(released_tree, tmp_path):  # noqa: F811
     cluster = ProcessCluster(nodes)
     try:
         cluster.start(laid_out=3)
-        cluster.until(lambda: all(map(is_settled, nodes)))
         client = boto_client(nodes[0], cluster.key)
         client.create_bucket(Bucket="photos")
         for name, content in OBJECTS.items():
             client.put_object(Bucket="photos", Key=name, Body=content)
+        cluster.settle()  # In the end, a single replica must have everything.
         yield cluster
     finally:
         cluster.stop()
@@ -80,7 +79,7 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
     wait_for_reason(cluster, first, "ack")
     assert offered(first) == skip
     assert first.cli(*skip) == f"Increased the ACK tracker for node {dead.id()[:16]}\n"
-    cluster.until(lambda: is_settled(first) and is_settled(new), SECONDS_MAX)
+    cluster.settle()
     first.cli(*remove)
     assert holds_all(cluster, new)
 
@@ -98,7 +97,7 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
         wait_for_reason(cluster, first, reason)
         assert offered(first) == skip
         assert first.id()[:16] not in first.cli(*skip)
-    cluster.until(lambda: is_settled(first), SECONDS_MAX)
+    cluster.settle()
     assert holds_all(cluster, first)
 
 
@@ -117,5 +116,5 @@ def test_a_survivor_of_the_release_syncs_by_itself(cluster):
     new.apply_layout(2, new.role("zone3"), without=[first, dead])
     wait_for_reason(cluster, new, "ack")
     assert survivor.id()[:16] not in new.cli(*offered(new), "--allow-missing-data")
-    cluster.until(lambda: is_settled(new) and is_settled(survivor), SECONDS_MAX)
+    cluster.settle()
     assert holds_all(cluster, new)

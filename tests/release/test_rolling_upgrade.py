@@ -16,7 +16,7 @@ from garage_lite.core.wire.features import FEATURE_LEVEL
 from tests.cluster.clients import Client as ClientThread
 from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.owner import Owner
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.release.answers import completion_xml, parse_xml
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import (
@@ -48,7 +48,6 @@ def cluster(released_tree, tmp_path):
     cluster = ProcessCluster(nodes)
     try:
         cluster.start()
-        cluster.until(lambda: all(map(is_settled, nodes)))
         assert ask(nodes[0], cluster.key, "PUT").status == 200
         yield cluster
     finally:

@@ -9,7 +9,7 @@ import pytest
 from tests.release.answers import changed_answers, differences, send
 from tests.release.archives import PINNED
 from tests.release.dataset import AFTER_SNAPSHOT
-from tests.release.nodes import damage_found, sync_tables
+from tests.release.nodes import damage_found
 from tests.release.stored_data import (
     check_login,
     finish_uploads,
@@ -76,7 +76,11 @@ def test_cluster_reads_everything_back_through_every_node(three_nodes):
         assert changed_answers(node, manifest) == []
     check_login(cluster.nodes[0], manifest)
     finish_uploads(cluster.nodes[1], manifest)
-    sync_tables(cluster)
+    # The last write may not have reached this replica yet, which is no damage.
+    cluster.nodes[2].stop()
+    assert damage_found(cluster.nodes[2], may_lag=True) == []
+    cluster.nodes[2].start()
+    cluster.settle()
     for node in cluster.nodes:
         node.stop()
     for node in cluster.nodes:

@@ -24,7 +24,7 @@ from garage_lite.updates.plan import UpdateRecord, UpdateStage, decode, encode
 from garage_lite.updates.program import own_architecture
 from selftest import family
 from tests.clients.conftest import Site, boto_client
-from tests.cluster.processes import ProcessCluster, is_settled
+from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.process import READY_SECONDS_MAX
@@ -289,8 +289,8 @@ def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(pr
             node.install(programs / ("old" if node is last else NAME))
             node.config.write_text(f'consistency_mode = "degraded"\n{node.config.read_text()}')
         cluster.start()
-        cluster.until(lambda: all(map(is_settled, cluster.nodes)))
         first.create_bucket(cluster.key)
+        cluster.settle()  # In this mode, a read asks only one replica.
         last.site, last.objects = Site(last.endpoint, cluster.key), first.objects
         last.hold_file.touch()
         stage(last, programs)
@@ -298,10 +298,11 @@ def test_the_last_node_of_a_cluster_goes_back_and_reads_what_its_peers_stored(pr
         cluster.until(lambda: all(node.connections() == 2 for node in cluster.nodes))
         first.write("through a peer")
         last.write("through the node")
+        cluster.settle()
         os.kill(family(last.process.pid)[-1], signal.SIGKILL)
         until(lambda: last.record().stage is UpdateStage.FAILED, log=last.log_tail)
         assert last.running_version() == version_of(FORMAT_1_RELEASE) and last.formats() == (1, 1)
-        cluster.until(lambda: last.connections() == 2)
+        cluster.settle()
         last.check()
         first.stop()
         versions = multipart_versions(first)

@@ -16,6 +16,7 @@ from tests.durability.load import ValidStates, Writer, settle
 from tests.process import REGION
 from tests.services.backup.machine import BUCKET, SECONDS_MAX, Machine, command, examples
 from tests.sigv4 import Client, Signer
+from tests.stored_blocks import file_contents
 from tests.waiting import until
 from tests.web.admin.schema_check import Checker
 
@@ -186,8 +187,7 @@ def test_a_cluster_with_a_node_down_is_backed_up_and_restored_onto_one_node(tmp_
 
 
 def files_of(directory):
-    files = (path for path in directory.rglob("*") if path.is_file())
-    return {path.relative_to(directory): path.read_bytes() for path in files}
+    return {path.relative_to(directory): data for path, data in file_contents(directory).items()}
 
 
 def failing(program, directory):

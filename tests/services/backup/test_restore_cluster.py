@@ -276,5 +276,6 @@ def test_a_real_restored_node_invites_a_second_one(tmp_path):
         (added,) = (each["id"] for each in nodes if not each["role"])
         first.cli("layout", "assign", added, "--zone", "far", "--capacity", "1G")
         assert "replicated 2 times" in first.cli("layout", "apply", "--version", "2")
-        cluster.until(lambda: second.asked("GetClusterLayout")["version"] == 2)
-        assert cluster.until(lambda: second.asked("ListBuckets"))[0]["globalAliases"] == ["photos"]
+        cluster.settle()
+        assert second.asked("GetClusterLayout")["version"] == 2
+        assert second.asked("ListBuckets")[0]["globalAliases"] == ["photos"]

@@ -32,6 +32,7 @@ from tests.services.transfer.proxy import (
     s3_error,
     stall,
 )
+from tests.stored_blocks import file_contents
 from tests.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
@@ -377,7 +378,8 @@ async def test_an_import_resumes_after_a_restart(move, end):
     assert move.proxy.count("GET", "/first") == 1
     move.allow()
     move.assert_equal()
-    assert not any(SECRET in path.read_text() for path in (move.node.log, *saved.iterdir()))
+    texts = [move.node.log.read_bytes(), *file_contents(saved).values()]
+    assert not any(SECRET.encode() in text for text in texts)
 
 
 async def test_canceling_leaves_no_partial_object_and_no_credentials(move):

@@ -1,0 +1,1 @@
+"""The module that `--delay-peers` puts on the PYTHONPATH of real nodes."""
