@@ -396,6 +396,17 @@ def test_no_test_file_is_imported() -> None:
     assert not bad
 
 
+def test_cluster_tests_read_blocks_only_at_rest() -> None:
+    """The methods of `ClusterNode` suspend a running node before they read its files."""
+    bad = [
+        path.name
+        for path, tree in parsed("tests")
+        if path.parent.name == "cluster" and path.name.startswith("test_")
+        if any(name.startswith("tests.stored_blocks") for name in imported(tree))
+    ]
+    assert not bad
+
+
 def is_polling_loop(node: ast.AST) -> bool:
     """Return whether `node` is a loop that asserts a deadline, or that only sleeps and asserts."""
     if not isinstance(node, ast.While):

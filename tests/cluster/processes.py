@@ -19,7 +19,7 @@ from typing import Any
 from tests.cluster.agreement import settle
 from tests.cluster.machines import Machine, machines
 from tests.process import ADMIN_TOKEN, ANSWER_SECONDS_MAX, REGION, Key, NodeProcess, free_ports
-from tests.stored_blocks import stored_blocks
+from tests.stored_blocks import pack_bytes, stored_blocks
 from tests.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
@@ -139,6 +139,10 @@ class ClusterNode(NodeProcess):
         """Return the hashes of the blocks on the node's disk, whatever its index says."""
         with self.files_at_rest() as directory:
             return set(stored_blocks(directory / "data"))
+
+    def pack_bytes(self) -> int:
+        with self.files_at_rest() as directory:
+            return pack_bytes(directory / "data")
 
     def _signal(self, number: signal.Signals) -> None:
         assert self.process is not None, "not running"

@@ -15,7 +15,6 @@ from tests.cluster.load import BUCKET, Values, Worker, ask, client_of
 from tests.cluster.processes import ClusterNode, process_cluster
 from tests.durability.large_objects import content
 from tests.process import NODE_ENVIRONMENT
-from tests.stored_blocks import pack_bytes
 
 OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 22}
 """The number of objects by size. Together they are larger than the budget."""
@@ -28,11 +27,6 @@ def peak_bytes(node: ClusterNode) -> int:
     found = re.search(r"VmHWM:\s+(\d+) kB", status)
     assert found is not None
     return int(found[1]) * 1024
-
-
-def stored_bytes(node: ClusterNode) -> int:
-    with node.files_at_rest() as directory:
-        return int(pack_bytes(directory / "data"))
 
 
 @pytest.mark.timeout(900)
@@ -52,18 +46,18 @@ def test_a_node_refills_and_is_replaced_under_load(tmp_path, monkeypatch):
         (old.directory / "data").mkdir()
         (old.directory / "data" / MARKER_NAME).touch()
         old.start()
-        cluster.until(lambda: stored_bytes(old) >= TOTAL_BYTES / 2, 300)
+        cluster.until(lambda: old.pack_bytes() >= TOTAL_BYTES / 2, 300)
 
         load = Worker("client", cluster.nodes[:3], cluster.key, Values(), ["a", "b", "c"])
         load.pause_seconds = 0.1
         load.start()
         try:
             first.apply_layout(2, new.role("zone2"), without=[old])
-            cluster.until(lambda: stored_bytes(new) >= TOTAL_BYTES, 300)
+            cluster.until(lambda: new.pack_bytes() >= TOTAL_BYTES, 300)
         finally:
             load.stopping.set()
             load.end()
-        cluster.until(lambda: stored_bytes(old) < TOTAL_BYTES / 2, 300)
+        cluster.until(lambda: old.pack_bytes() < TOTAL_BYTES / 2, 300)
         peaks = [peak_bytes(node) for node in cluster.nodes]
         print("peak MiB by node:", [peak // MIB for peak in peaks])  # noqa: T201
         assert max(peaks) <= MEMORY_BYTES
