@@ -84,7 +84,7 @@ class Workload:
     calm: float = 0.2
     """Probability of a run without any faults."""
     seeds: int = 200
-    """Number of seeds in the longer run. tests/sim/workloads/seeds.py says how many CI runs."""
+    """Number of seeds with CLUSTER_SEEDS=all. tests/sim/workloads/seeds.py has the default."""
     turn_seconds: tuple[float, ...] = ()
     """Values for `SimLoop.turn_seconds`; each run picks one. If empty, CPUs are infinitely fast."""
     modes: tuple[str, ...] = ("consistent",)
