@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 INTERRUPTED: Final = 130
@@ -63,14 +64,15 @@ def _main(arguments: Sequence[str]) -> int:
     from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionRequested, parse
     from garage_lite.cli.shell.terminal import print_error
 
+    parser = partial(parse, commands=COMMANDS, global_options=GLOBAL_OPTIONS)
     try:
         try:
-            command, values = parse(arguments, COMMANDS, GLOBAL_OPTIONS)
+            command, values = parser(arguments)
         except UsageError:
             from garage_lite.cli.shell.minio_line import translate
 
             translated, ignored = translate(arguments)
-            command, values = parse(translated, COMMANDS, GLOBAL_OPTIONS)
+            command, values = parser(translated)
             values["ignored_options"] = ignored
     except HelpRequested as wanted:
         print(wanted.text, file=sys.stdout if wanted.explicit else sys.stderr)
@@ -98,4 +100,4 @@ def _main(arguments: Sequence[str]) -> int:
     from garage_lite.cli.shell.run import expand_paths, run
 
     expand_paths(values, (*GLOBAL_OPTIONS, *command.options, *command.positionals))
-    return run(command.run, values, os.environ)
+    return run(command.run, values, os.environ, parser)

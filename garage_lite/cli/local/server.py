@@ -8,7 +8,7 @@ import sys
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, embedded, find_config_file
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.errors import StartupError
+from garage_lite.core.errors import GarageLiteError, StartupError
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.wire.address import TcpAddress
@@ -19,6 +19,21 @@ def server(context: Context) -> int:
     """Run the node until it is stopped. Without a configuration file, run a single node with
     defaults."""
     prepare_process(context)
+    if not context.in_container:
+        return _serve(context)
+    from garage_lite.cli.shell.container import start_advice
+
+    try:
+        status = _serve(context)
+    except GarageLiteError as error:
+        advice = start_advice(context, error)
+        raise CommandFailed(f"{error.message}\n{advice}".rstrip()) from error
+    if status and (advice := start_advice(context, None)):
+        print(advice, file=sys.stderr)
+    return status
+
+
+def _serve(context: Context) -> int:
     single_node = context.values["single_node"]
     default_key, default_bucket = _defaults(context)
     set_up = None

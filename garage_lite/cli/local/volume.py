@@ -7,7 +7,7 @@ import os
 from dataclasses import replace
 from typing import Any
 
-from garage_lite.cli.shell import container
+from garage_lite.cli.shell import container, container_user
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, find_config_file, load
 from garage_lite.config.joined import write_joined
@@ -53,13 +53,18 @@ def open_volume(context: Context) -> tuple[Config, SetUp]:
         )
     folders, is_new = bucket_folders(directory), not holds_node(directory)
     config = _with_listeners(_configuration(context, directory, folders), s3, console)
-    if config.source == os.path.join(directory, CONFIG_NAME):
+    is_own = config.source == os.path.join(directory, CONFIG_NAME)
+    if is_own:
         buckets = dict.fromkeys(folders, ()) | buckets
+    if context.in_container:
+        for place in [directory] if is_own else _places(config):
+            container.warn_if_temporary(place)
+        container_user.warn_if_stop_kills()
     if ignored := [*sorted(set(context.values.get("ignored_options", ()))), *variables.unused()]:
         log.warning("These settings have no effect on Garage Lite: %s", ", ".join(ignored))
     if root_key is None:
         log.log(
-            logging.WARNING if is_new else logging.INFO,
+            logging.WARNING if is_new and is_own else logging.INFO,
             "MINIO_ROOT_USER is not set. Unlike MinIO, the node has no default access key",
         )
     if root_key is not None and (warning := weak_key_warning(*root_key)):
@@ -71,6 +76,10 @@ def open_volume(context: Context) -> tuple[Config, SetUp]:
         )
     single_node = context.values["single_node"] and config.replication_factor is None
     return config, FirstStart(single_node, root_key, buckets).set_up
+
+
+def _places(config: Config) -> list[str]:
+    return [config.metadata_dir, *(each.path for each in config.data_dir)]
 
 
 def _with_listeners(config: Config, s3: dict[str, Any], console: dict[str, Any]) -> Config:

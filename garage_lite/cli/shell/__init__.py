@@ -7,7 +7,9 @@ commands.
     usage       generates the --help text
     run         runs a command and reports its errors
     context     the arguments, configuration and node API that a command receives
-    container   the volume and the user in the container image
+    container   the volume and the configuration in the container image
+    container_user
+                the user in the container image
     connect     connects to a node
     terminal    colours and escaping of control characters
     tables      formatting of tables, dates and sizes

@@ -1,7 +1,7 @@
-"""Finds the node's volume in the container image, and changes to the user who owns it.
+"""Finds the node's volume and configuration in the container image.
 
-The image starts as root, because an engine gives most new volumes to root. The command line of
-`server` may name any directory, which the health check and other commands must then find.
+The command line of `server` may name any directory or configuration file, which the health check
+and other commands must then find.
 """
 
 from __future__ import annotations
@@ -11,13 +11,18 @@ import glob
 import logging
 import os
 import re
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from garage_lite.cli.shell.context import CommandFailed, Context
-from garage_lite.config import find_config_file, load
-from garage_lite.config.volume import CONFIG_NAME, holds_node
+from garage_lite.cli.shell.container_user import access_advice, become_owner
+from garage_lite.cli.shell.context import Context
+from garage_lite.cli.shell.parse import HelpRequested, Parser, UsageError, Values, VersionRequested
+from garage_lite.config import DEFAULT_CONFIG_FILE
+from garage_lite.config.secret_files import GlobalFlags
+from garage_lite.config.volume import holds_node
+from garage_lite.core.text.normalize import printable
 
 log = logging.getLogger(__name__)
 
@@ -31,10 +36,13 @@ def default_volume(fixed: str) -> str:
 
 
 def record_volume(directory: str) -> None:
-    """Tell later commands where the volume is, and warn if it does not outlast the container."""
+    """Tell later commands where the volume is."""
     with contextlib.suppress(OSError):  # with a read-only root, they search the mounts instead
         Path(_LINK).unlink(missing_ok=True)
         os.symlink(directory, _LINK)
+
+
+def warn_if_temporary(directory: str) -> None:
     if not any(Path(directory).resolve().is_relative_to(each) for each in _mount_points()):
         log.warning("%s is not in a volume: its data is deleted with this container", directory)
 
@@ -59,23 +67,58 @@ def enter_volume(context: Context, directory: str, *, stay_root: bool = False) -
     if os.environ.get("TMPDIR") == context.flags.volume:
         os.environ["TMPDIR"] = directory
     context.flags = replace(context.flags, volume=directory)
-    if os.geteuid() or stay_root:
-        return
-    path, key = find_config_file(context.flags), Path(directory, "meta", "node_key")
-    if path and path != os.path.join(directory, CONFIG_NAME) and os.path.exists(path):
-        key = Path(load(path, context.flags).metadata_dir, key.name)
-    owner = next(each for each in (key, *key.parents) if os.path.exists(each)).stat()
-    if owner.st_uid:
-        try:
-            if 0 in (groups := os.getgroups()):
-                os.setgroups([group for group in groups if group])
-            os.setgid(owner.st_gid)
-            os.setuid(owner.st_uid)
-        except OSError as error:
-            raise CommandFailed(
-                f"Can't change to the owner of {directory}: {error.strerror}. Set"
-                f' `user: "{owner.st_uid}:{owner.st_gid}"`.'
-            ) from error
+    if not os.geteuid() and not stay_root:
+        become_owner(context.flags)
+
+
+def enter_node(context: Context, parser: Parser) -> None:
+    """Prepare a command other than `server`: take the node's volume, configuration and user."""
+    servers = []
+    for words in _command_lines():
+        # A line that only MinIO accepts has none of the options that matter here.
+        with contextlib.suppress(UsageError, HelpRequested, VersionRequested):
+            command, values = parser(words)
+            if command.path == ("server",):
+                servers.append(values)
+    if len(servers) == 1:
+        context.flags = with_server_options(context.flags, servers[0])
+    enter_volume(context, find_volume(str(context.flags.volume)))
+
+
+def _command_lines() -> set[tuple[str, ...]]:
+    """Return the arguments of this container's processes of the program.
+
+    Unlike a file that the server would write, they are also there with a read-only root.
+    """
+    found, mounts = set(), Path("/proc/self/mountinfo").read_bytes()
+    for process in glob.glob("/proc/[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended
+            program, *words = os.fsdecode(Path(process, "cmdline").read_bytes()[:-1]).split("\0")
+            # The containers of a pod may see each other's processes, but have different mounts.
+            if program == sys.executable and Path(process, "mountinfo").read_bytes() == mounts:
+                found.add(tuple(words))
+    return found
+
+
+def with_server_options(flags: GlobalFlags, server: Values) -> GlobalFlags:
+    """Return a command's flags, with the server's configuration file and RPC secret where the
+    command has none of its own."""
+    if flags.config_file is None and not os.path.exists(DEFAULT_CONFIG_FILE):
+        flags = replace(flags, config_file=server["config"])
+    if flags.rpc_secret is None and flags.rpc_secret_file is None:
+        secret, file = server["rpc_secret"], server["rpc_secret_file"]
+        flags = replace(flags, rpc_secret=secret, rpc_secret_file=file)
+    if server["allow_world_readable_secrets"] and flags.allow_world_readable_secrets is None:
+        flags = replace(flags, allow_world_readable_secrets=True)
+    return flags
+
+
+def start_advice(context: Context, error: BaseException | None) -> str:
+    """After `server` has failed, return the tag, user or owner that would give it access to its
+    files, or "" if it has access."""
+    (volume, *_) = context.values["volume"] or [str(context.flags.volume)]
+    flags = replace(context.flags, volume=os.path.abspath(volume))
+    return printable(access_advice(flags, error, _mount_points()))
 
 
 def _mount_points() -> list[str]:

@@ -9,7 +9,7 @@ Garage, `-h` means the host before the command, and help after the command's fir
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option, Positional
@@ -17,6 +17,8 @@ from garage_lite.cli.shell.usage import overview, usage, usage_line
 from garage_lite.core.text.normalize import DASHES, SPACES, plain
 
 Values = dict[str, Any]
+Parser = Callable[[Sequence[str]], tuple[Command, Values]]
+"""`parse` with the program's commands and options."""
 
 
 class UsageError(Exception):

@@ -14,7 +14,7 @@ from typing import Any
 
 from garage_lite.cli.shell.command import Option, Positional
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.parse import Values
+from garage_lite.cli.shell.parse import Parser, Values
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import GarageLiteError
@@ -28,10 +28,11 @@ def expand_paths(values: Values, arguments: Iterable[Option | Positional]) -> No
             values[argument.field] = typed_path(values[argument.field])
 
 
-def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
+def run(target: str, values: Values, environ: Mapping[str, str], parser: Parser) -> int:
     """Run the command `module:function` and return its exit code, or 0 if it returns None.
 
     A synchronous function receives the Context. An async function also receives the node's Api.
+    In the container image, `parser` reads the command line of the running server.
     """
     find_certificate_authorities()
     module, _, name = target.partition(":")
@@ -39,9 +40,9 @@ def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
     try:
         context = Context(values, environ)
         if context.in_container and target != "local.server:server":
-            from garage_lite.cli.shell.container import enter_volume, find_volume
+            from garage_lite.cli.shell.container import enter_node
 
-            enter_volume(context, find_volume(str(context.flags.volume)))
+            enter_node(context, parser)
         if inspect.iscoroutinefunction(function):
             return asyncio.run(with_node(function, context)) or 0
         return function(context) or 0
