@@ -13,8 +13,8 @@ A program accepts updates only if it is built with the public signing key (packa
     python3 packaging/build.py binary --arch amd64 --update-key release.key.pub
 
 Run it as root on Debian 12. It installs what it needs, writes the product, its SBOM and SHA256SUMS
-to dist/, and prints the product's path. The same tree and the same Debian packages give the same
-bytes.
+to dist/, and prints the product's path. `container` also writes the image with the tag `-nonroot`
+beside it. The same tree and the same Debian packages give the same bytes.
 
 `apt` and `imager` work on the files in dist/. They make an apt repository of the packages, and the
 list from which Raspberry Pi Imager offers the images. With --key, GnuPG signs the repository and
@@ -57,7 +57,7 @@ class Build(NamedTuple):
     cache: Cache | None = None
 
     def programs(self, *, deb: bool, oci: bool) -> Path:
-        """Build the single file, then the container and the package if asked. Returns the last."""
+        """Build the single file, then the containers and the package if asked. Returns the last."""
         frozen = freezing.freeze(self.arch, self.publisher, self.cache)
         product = self.target / f"garage-lite-{freezing.version()}-{self.arch.debian}"
         product.unlink(missing_ok=True)  # the old one may be running
@@ -66,20 +66,23 @@ class Build(NamedTuple):
         self._checked(product)
         Path(f"{product}.{licences.FILE}").write_text(licences.notice(frozen.components))
         if oci:
-            product = self._checked(container.build(frozen, self.arch, self.target, self.cache))
+            product = self._checked(*container.build(frozen, self.arch, self.target, self.cache))
         if deb:
-            product = packages.build(frozen, self.arch, self.target, self.publisher.maintainer)
+            maintainer, is_test = self.publisher.maintainer, self.cache is not None
+            product = packages.build(frozen, self.arch, self.target, maintainer, for_tests=is_test)
         return product
 
     def image(self, package: Path) -> Path:
         return self._checked(images.build(self.arch, package, self.target))
 
-    def _checked(self, product: Path) -> Path:
+    def _checked(self, *products: Path) -> Path:
+        """Check products that have the same components, and return the last."""
         if self.cache is None:
-            security.require_current(product, self.arch)
+            security.require_current(products[-1], self.arch, products[:-1])
         else:
-            environment.say(f"{product.name} is for tests: it may lack recent security updates")
-        return product
+            for product in products:
+                environment.say(f"{product.name} is for tests: it may lack recent security updates")
+        return products[-1]
 
 
 def main(words: Sequence[str] | None = None) -> None:
@@ -122,7 +125,7 @@ def _parser() -> argparse.ArgumentParser:
         )
         if name == "deb":
             built.add_argument(
-                "--container", action="store_true", help="also make the container image of it"
+                "--container", action="store_true", help="also make the container images of it"
             )
     apt = products.add_parser("apt")
     listed = products.add_parser("imager")

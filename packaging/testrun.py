@@ -107,7 +107,8 @@ REQUIREMENTS: Final = {
     ),
     # The builders install their own tools.
     "packages": Requirements(
-        {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk", "umoci": "umoci"},
+        {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}
+        | {"runc": "runc", "umoci": "umoci"},
         from_conda=(environment.NEWEST_PYTHON,),
     ),
     "slow": Requirements(

@@ -1,9 +1,9 @@
-"""Builds the container image without a container engine.
+"""Builds the container images without a container engine.
 
-The image has two layers: the files that the program needs from Debian, and the frozen program as a
-folder. It has the shell and tools that compose files expect of MinIO's image, and no package
-manager. The archive is an OCI image layout, with the manifest.json that `docker save` adds, so
-that old and new engines load it.
+Both have the same two layers: the files that the program needs from Debian, and the frozen program
+as a folder. They have the shell and tools that compose files expect of MinIO's image, and no
+package manager. Each archive is an OCI image layout, with the manifest.json that `docker save`
+adds, so that old and new engines load it. It holds one image, because `podman pull` takes no more.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ from builders.freezing import Frozen
 NAME: Final = "localhost/garage-lite"
 """With `localhost`, an engine that lacks the image does not look for it in a public registry."""
 USER_ID: Final = 1000
+USERS: Final = {"-nonroot": f"{USER_ID}:{USER_ID}", "": "0:0"}
+"""Each image's user, by the ending of its tag. Root changes to the volume's owner."""
 VOLUME: Final = "/data"
 PROGRAM_DIRECTORY: Final = "/opt/garage-lite-container"
 PORTS: Final = (3901, 3902, 9000, 9001)
@@ -92,8 +94,14 @@ Entry = Path | bytes | Link | Directory | Executable
 """A member of an archive: a file or link to copy, a file's content, a link or a directory."""
 
 
-def build(frozen: Frozen, arch: Architecture, target: Path, cache: Cache | None) -> Path:
-    """Build the image and its SBOM in `target`, and return the path of the archive."""
+class Layer(NamedTuple):
+    packed: bytes
+    diff_id: str
+    """The digest before compression."""
+
+
+def build(frozen: Frozen, arch: Architecture, target: Path, cache: Cache | None) -> list[Path]:
+    """Build the images and their SBOMs in `target`. Returns the archives, root's last."""
     root = freezing.BUILD / arch.debian / "container"
 
     def unpack() -> None:
@@ -111,11 +119,28 @@ def build(frozen: Frozen, arch: Architecture, target: Path, cache: Cache | None)
     components += frozen.components
     program = _program_files(frozen.directory)
     program[f"/usr/share/doc/garage-lite/{licences.FILE}"] = licences.notice(components).encode()
-    layers = [_system_files(root) | _commands(root), program]
-    product = target / f"garage-lite-{version}-{arch.debian}.oci.tar"
-    product.write_bytes(archive(layers, arch, version, int(freezing.commit_time())))
-    inventory.write(product, "container", version, components)
-    return product
+    contents = [_system_files(root) | _commands(root), program]
+    products = write_images(contents, arch, target, level=6 if cache is None else 1)
+    for product in products:
+        inventory.write(product, "container", version, components)
+    return products
+
+
+def write_images(
+    contents: list[dict[str, Entry]], arch: Architecture, target: Path, *, level: int
+) -> list[Path]:
+    """Write an archive for each tag, with layers of these contents at gzip's `level`.
+
+    The same arguments, files and commit give the same bytes.
+    """
+    version, stamp = freezing.version(), int(freezing.commit_time())
+    plain = (_tar(each, stamp) for each in contents)
+    layers = [Layer(gzip.compress(each, level, mtime=0), _digest(each)) for each in plain]
+    products = []
+    for ending in USERS:
+        products.append(target / f"garage-lite-{version}-{arch.debian}{ending}.oci.tar")
+        products[-1].write_bytes(_archive(layers, arch, version, ending, stamp))
+    return products
 
 
 def _system_files(root: Path) -> dict[str, Entry]:
@@ -139,7 +164,7 @@ def _system_files(root: Path) -> dict[str, Entry]:
 
 
 def _commands(root: Path) -> dict[str, Entry]:
-    """Return the commands, under the paths that they have in MinIO's images."""
+    """Return the commands, under the paths that they have in MinIO's and Garage's images."""
     targets = {
         **dict.fromkeys(_BUSYBOX_COMMANDS.split(), "/bin/busybox"),
         **dict.fromkeys(("sh", "bash"), "/bin/bash"),
@@ -154,6 +179,7 @@ def _commands(root: Path) -> dict[str, Entry]:
             for path in (f"/bin/{name}", f"/usr/bin/{name}")
             if path != target
         },
+        "/garage": Link("/usr/bin/garage-lite"),
         "/opt/bin/minio": Link("/usr/bin/garage-lite"),
         "/usr/bin/mc": Executable(_SCRIPTS / "mc"),
         # Only root can reach it, and only to become the unprivileged user.
@@ -173,11 +199,10 @@ def _program_files(directory: Path) -> dict[str, Entry]:
     }
 
 
-def runtime_settings(version: str) -> dict[str, Any]:
+def runtime_settings(version: str, user: str) -> dict[str, Any]:
     """Return the part of the image's configuration that says how to run it."""
     return {
-        # The program changes to the owner of the volume.
-        "User": "0:0",
+        "User": user,
         # A backup needs temporary files, and the volume may be the only place that is writable.
         "Env": [
             "PATH=/usr/bin",
@@ -206,8 +231,9 @@ def runtime_settings(version: str) -> dict[str, Any]:
     }
 
 
-def archive(layers: list[dict[str, Entry]], arch: Architecture, version: str, stamp: int) -> bytes:
-    """Return the image as an archive. The same arguments and files give the same bytes."""
+def _archive(
+    layers: list[Layer], arch: Architecture, version: str, ending: str, stamp: int
+) -> bytes:
     files: dict[str, Entry] = {"oci-layout": _json({"imageLayoutVersion": "1.0.0"})}
 
     def add(kind: str, content: bytes) -> dict[str, Any]:
@@ -215,21 +241,20 @@ def archive(layers: list[dict[str, Entry]], arch: Architecture, version: str, st
         files[_blob_path(blob)] = content
         return blob
 
-    plain = [_tar(layer, stamp) for layer in layers]
-    packed = [add("layer.v1.tar+gzip", gzip.compress(each, 6, mtime=0)) for each in plain]
+    packed = [add("layer.v1.tar+gzip", each.packed) for each in layers]
     platform = {"os": "linux", **_PLATFORMS[arch.debian]}
     created = f"{datetime.datetime.fromtimestamp(stamp, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
     settings = {
         **platform,
         "created": created,
-        "config": runtime_settings(version),
-        "rootfs": {"type": "layers", "diff_ids": [_digest(each) for each in plain]},
-        "history": [{"created": created, "created_by": "packaging/build.py"} for _ in plain],
+        "config": runtime_settings(version, USERS[ending]),
+        "rootfs": {"type": "layers", "diff_ids": [each.diff_id for each in layers]},
+        "history": [{"created": created, "created_by": "packaging/build.py"} for _ in layers],
     }
     config = add("config.v1+json", _json(settings))
     head = {"schemaVersion": 2, "mediaType": f"{_MEDIA_TYPE}manifest.v1+json"}
     manifest = add("manifest.v1+json", _json({**head, "config": config, "layers": packed}))
-    name = f"{NAME}:{version}"
+    name = f"{NAME}:{version}{ending}"
     names = {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
     listed = [{**manifest, "platform": platform, "annotations": names}]
     files["index.json"] = _json({"schemaVersion": 2, "manifests": listed})

@@ -21,6 +21,7 @@ PRODUCTS: Final = {
     "": "Single file for Linux",
     ".update": "Update for the single file",
     ".oci.tar": "Container image",
+    "-nonroot.oci.tar": "Container image that never runs as root",
 }
 """By what follows the architecture in the file's name."""
 PAGE: Final = """\

@@ -20,8 +20,13 @@ RECIPE: Final = environment.ROOT / "packaging" / "debian"
 BUILD_TOOLS: Final = {"dh": "debhelper", "dpkg-buildpackage": "dpkg-dev", "lintian": "lintian"}
 
 
-def build(frozen: Frozen, arch: Architecture, target: Path, maintainer: str) -> Path:
-    """Build the package, check it with lintian, and return the path of the .deb in `target`."""
+def build(
+    frozen: Frozen, arch: Architecture, target: Path, maintainer: str, *, for_tests: bool
+) -> Path:
+    """Build the package, check it with lintian, and return the path of the .deb in `target`.
+
+    A package for tests is compressed less, which takes less time.
+    """
     absent = environment.ensure_commands(BUILD_TOOLS)
     if absent:
         raise SystemExit(f"needed to build, and not installable here: {', '.join(absent)}")
@@ -41,10 +46,11 @@ def build(frozen: Frozen, arch: Architecture, target: Path, maintainer: str) -> 
     for path in source.rglob("*"):
         os.utime(path, (stamp, stamp), follow_symlinks=False)
     options = ("-us", "-uc", "-b", "-d", f"--host-arch={arch.debian}")
+    level = {"DPKG_DEB_COMPRESSOR_LEVEL": "0"} if for_tests else {}
     environment.run(
         ["dpkg-buildpackage", *options],
         cwd=source,
-        settings={**os.environ, "SOURCE_DATE_EPOCH": str(stamp)},
+        settings={**os.environ, **level, "SOURCE_DATE_EPOCH": str(stamp)},
     )
     made = work / f"garage-lite_{version}_{arch.debian}.deb"
     lintian = ["lintian", "--fail-on", "error,warning", "--allow-root"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import re
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from builders import archive, inventory, roots
@@ -34,11 +35,12 @@ def outdated(product: Path, arch: Architecture) -> list[str]:
     return found
 
 
-def require_current(product: Path, arch: Architecture) -> None:
-    """If the product lacks a security update, delete it and exit."""
+def require_current(product: Path, arch: Architecture, variants: Sequence[Path] = ()) -> None:
+    """If the product lacks a security update, delete it and its variants, and exit."""
     if found := outdated(product, arch):
-        product.unlink()
-        inventory.path_of(product).unlink()
+        for each in (product, *variants):
+            each.unlink()
+            inventory.path_of(each).unlink()
         raise SystemExit(f"{product.name} lacks Debian's security updates: {', '.join(found)}")
 
 

@@ -31,10 +31,11 @@ def build_again(product: Path, clone: Path, options: list[str]) -> Path:
 
 def kind_and_arch(name: str) -> tuple[str, str]:
     """The product and architecture arguments with which build.py makes a file of this name."""
-    match = re.fullmatch(r"garage-lite[_-].+[_-]([a-z0-9]+?)(\.deb)?", name)
+    plain = name.replace("-nonroot.", ".")
+    match = re.fullmatch(r"garage-lite[_-].+[_-]([a-z0-9]+?)(\.deb|\.oci\.tar)?", plain)
     if match is None:
         raise SystemExit(f"{name} is no product of build.py")
-    return "deb" if match[2] else "binary", match[1]
+    return {None: "binary", ".deb": "deb", ".oci.tar": "container"}[match[2]], match[1]
 
 
 def differing(ours: Path, theirs: Path) -> list[str]:

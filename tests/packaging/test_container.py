@@ -1,225 +1,387 @@
-"""Runs the container image that the part `packages` has built, as the manual's compose file does.
-
-umoci unpacks the image. Its process then runs as an engine would run it: as process 1, with the
-image's user and environment, a read-only root and a network of its own.
-"""
+"""Runs the container images that the part `packages` has built, in the set-ups that people have."""
 
 from __future__ import annotations
 
-import contextlib
-import json
 import os
 import re
 import shlex
-import shutil
-import signal
-import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
 import yaml
 
 import environment
-from builders import container, freezing
+from builders import container, freezing, inventory
+from garage_lite.cli.shell.container_user import NONROOT_TAG, NONROOT_UID
 from garage_lite.updates.program import CONTAINER_DIRECTORY
-from tests.clients.conftest import need
 from tests.clients.pages import shown
-from tests.process import READY_SECONDS_MAX
+from tests.packaging.containers import Container, unpack
+from tests.requirements import require_programs, require_root, unavailable
 from tests.waiting import until
 
-IMAGE = environment.ROOT / "dist" / f"garage-lite-{freezing.version()}-amd64.oci.tar"
+DEFAULT, NONROOT = "", "-nonroot"
+VERSION = freezing.version()
 SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]
+POD = yaml.safe_load(shown("../container", "yaml", 1))["spec"]["template"]["spec"]
 S3_PORT, CONSOLE_PORT = (mapping.rpartition(":")[2] for mapping in SERVICE["ports"])
 (MOUNT_POINT,) = (mapping.partition(":")[2] for mapping in SERVICE["volumes"])
 MINIO_SERVICES = yaml.safe_load(Path(__file__).with_name("minio_services.yaml").read_text())
-MOUNTS = """\
-set -e
-ip link set lo up
-mount --bind -o ro {root} {root}
-mount --bind {volume} {root}{mount_point}
-if {writable_tmp}; then mount -t tmpfs tmpfs {root}/tmp; fi
-if {writable_tmp}; then mount -t tmpfs tmpfs {root}/run/garage-lite; fi
-mount -t proc proc {root}/proc
-mount -t tmpfs tmpfs {root}/dev
-mknod -m 666 {root}/dev/null c 1 3
-exec "$@"
+CONTENT = "x" * 10_000
+CAP_DROP = {"capabilities": [], "read_only": True}
+LOCKED_DOWN = CAP_DROP | {"no_new_privileges": True}
+GARAGE_CONFIG = f"""\
+metadata_dir = "/var/lib/garage/meta"
+data_dir = "/var/lib/garage/data"
+db_engine = "lmdb"
+replication_factor = 1
+rpc_bind_addr = "[::]:3901"
+rpc_secret = "{"ab" * 32}"
+[s3_api]
+s3_region = "us-east-1"
+api_bind_addr = "[::]:3900"
 """
 
 
+def archive(tag):
+    return environment.ROOT / "dist" / f"garage-lite-{VERSION}-amd64{tag}.oci.tar"
+
+
 @pytest.fixture(scope="module")
-def image(tmp_path_factory):
-    """Provide the unpacked root and the image's settings."""
-    need("umoci")
-    if not IMAGE.exists():
-        stop = pytest.fail if os.environ.get("CI") else pytest.skip
-        stop(f"{IMAGE.name} is not built: run `packaging/bootstrap.py test --long packages`")
-    directory = tmp_path_factory.mktemp("image")
-    subprocess.run(["tar", "-xf", IMAGE, "-C", directory], check=True)
-    unpack = ["umoci", "unpack", "--image", f"{directory}:{SERVICE['image']}", directory / "bundle"]
-    subprocess.run(unpack, check=True)
-    root = directory / "bundle" / "rootfs"
-    for name in ("proc", "dev"):
-        (root / name).mkdir()
-    (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-    (docker,) = json.loads((directory / "manifest.json").read_text())
-    assert docker["RepoTags"] == [SERVICE["image"]]
-    assert all(tarfile.is_tarfile(directory / layer) for layer in docker["Layers"])
-    return root, json.loads((directory / docker["Config"]).read_text())["config"]
-
-
-class Container:
-    def __init__(self, image, directory):
-        self.root, self.settings = image
-        self.volume, self.log = directory / "volume", directory / "log"
-        subprocess.run(["cp", "-a", f"{self.root}{MOUNT_POINT}", self.volume], check=True)
-        self.process = None
-        self.mount_point, self.writable_tmp, self.port = MOUNT_POINT, False, S3_PORT
-        self.environment = dict(SERVICE["environment"])
-        self.restrictions = []
-
-    def _inside(self, *command):
-        given = [f"{name}={value}" for name, value in self.environment.items()]
-        user = self.settings["User"]
-        chroot = ["/usr/sbin/chroot", *([] if user == "0:0" else [f"--userspec={user}"]), self.root]
-        variables = [*self.settings["Env"], *given]
-        return [*self.restrictions, "env", "-i", *variables, *chroot, *command]
-
-    def launch(self, *arguments):
-        places = {"root": self.root, "volume": self.volume, "mount_point": self.mount_point}
-        places["writable_tmp"] = str(self.writable_tmp).lower()
-        script = MOUNTS.format(**{name: shlex.quote(str(path)) for name, path in places.items()})
-        command = self._inside(*self.settings["Entrypoint"], *(arguments or self.settings["Cmd"]))
-        isolated = ["unshare", "--net", "--mount", "--pid", "--kill-child", "sh", "-c", script, "-"]
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen([*isolated, *command], stdout=log, stderr=log)
-
-    def start(self, *arguments):
-        self.log.write_text("")
-        self.launch(*arguments)
-        log = self.log.read_text
-        until(lambda: "is ready" in log(), process=self.process, log=log)
-
-    @property
-    def first_process(self):
-        pid = self.process.pid
-        return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
-
-    def _enter(self, *command):
-        entered = ["nsenter", f"--target={self.first_process}", "--net", "--mount", "--pid"]
-        done = subprocess.run([*entered, *command], capture_output=True, text=True, timeout=120)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
-    def execute(self, *command):
-        """Like `docker exec`."""
-        return self._enter(*self._inside(*command))
-
-    def curl(self, port, path, *options):
-        url = f"http://127.0.0.1:{port}{path}"
-        return self._enter("curl", "-sS", "--noproxy", "*", "--fail-with-body", *options, url)
-
-    def s3(self, path, *options):
-        key = "{MINIO_ROOT_USER}:{MINIO_ROOT_PASSWORD}".format(**SERVICE["environment"])
-        signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", key)
-        payload = ("-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
-        return self.curl(self.port, path, *signing, *payload, *options)
-
-    def stop(self):
-        os.kill(self.first_process, signal.SIGTERM)
-        return self.process.wait(READY_SECONDS_MAX)
+def images(tmp_path_factory):
+    require_root("run a container")
+    require_programs("umoci", "runc")
+    if not archive(NONROOT).exists():
+        unavailable("the images are not built: run `packaging/bootstrap.py test --long packages`")
+    return {
+        tag: unpack(
+            archive(tag), f"{container.NAME}:{VERSION}{tag}", tmp_path_factory.mktemp("oci")
+        )
+        for tag in (DEFAULT, NONROOT)
+    }
 
 
 @pytest.fixture
-def box(image, tmp_path):
-    made = Container(image, tmp_path)
-    yield made
-    if made.process is not None:
-        with contextlib.suppress(ProcessLookupError):
-            made.process.kill()
-        made.process.wait()
+def volume(tmp_path):
+    """An empty volume, as Docker makes it for /data."""
+    return folder(tmp_path / "volume", container.USER_ID)
 
 
-def test_it_serves_stops_and_keeps_its_data(box):
+@pytest.fixture
+def create(images, volume, tmp_path):
+    """Provide a function that creates a container of a tag, with attributes of `Container`."""
+    made = []
+
+    def create(tag, **options):
+        box = Container(images[tag], tmp_path / f"container{len(made)}")
+        box.mounts, box.environment = {MOUNT_POINT: volume}, dict(SERVICE["environment"])
+        for name, value in options.items():
+            assert hasattr(box, name)
+            setattr(box, name, value)
+        made.append(box)
+        return box
+
+    yield create
+    for box in made:
+        box.remove()
+
+
+def folder(path, owner, mode=0o755):
+    path.mkdir(exist_ok=True)
+    os.chown(path, owner, owner)
+    path.chmod(mode)
+    return path
+
+
+def owners(directory):
+    return {path.stat().st_uid for path in directory.rglob("*") if path.is_file()}
+
+
+def s3(box, path, *options, port=S3_PORT):
+    key = "{MINIO_ROOT_USER}:{MINIO_ROOT_PASSWORD}".format(**SERVICE["environment"])
+    signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", key)
+    return box.curl(port, path, *signing, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options)
+
+
+def store(box, port=S3_PORT):
+    s3(box, "/photos", "-X", "PUT", port=port)
+    s3(box, "/photos/cat", "-X", "PUT", "--data-binary", CONTENT, port=port)
+
+
+def first_run(box, port=S3_PORT):
+    box.start()
+    box.check_health()
+    store(box, port)
+    box.stop_cleanly()
+
+
+def later_run(box, port=S3_PORT):
+    box.start()
+    assert "HEALTHY NODES" in box.execute("/garage", "status")
+    assert s3(box, "/photos/cat", port=port) == CONTENT
+    box.stop_cleanly()
+
+
+def test_the_tags_differ_only_in_their_user(images):
+    default, nonroot = images[DEFAULT], images[NONROOT]
+    assert default.layers == nonroot.layers
+    assert default.settings["User"] == "0:0"
+    assert nonroot.settings == default.settings | {"User": "1000:1000"}
+    assert (NONROOT_TAG, NONROOT_UID) == (VERSION + NONROOT, container.USER_ID)
+    assert (default.root / MOUNT_POINT[1:]).stat().st_uid == container.USER_ID
+    assert inventory.read(archive(DEFAULT)) == inventory.read(archive(NONROOT))
+    for tag in images:
+        digest = inventory.sha256(archive(tag))
+        assert digest in inventory.path_of(archive(tag)).read_text()
+        assert f"{digest}  {archive(tag).name}" in archive(tag).with_name("SHA256SUMS").read_text()
+
+
+def test_it_has_certificates_and_knows_that_it_is_a_container(images):
+    root = images[DEFAULT].root
+    bundle = root / os.readlink(root / "usr/lib/ssl/cert.pem").lstrip("/")
+    assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
+    assert f" {CONTAINER_DIRECTORY}/garage-lite " in (root / "usr/bin/garage-lite").read_text()
+
+
+def test_the_manuals_service_serves_stops_and_keeps_its_data(create, volume):
+    assert SERVICE["image"] == f"{container.NAME}:{NONROOT_TAG}"
+    box = create(NONROOT, **LOCKED_DOWN)
     assert list(box.settings["Volumes"]) == [MOUNT_POINT]
     assert {f"{S3_PORT}/tcp", f"{CONSOLE_PORT}/tcp"} <= set(box.settings["ExposedPorts"])
-    box.restrictions = ["setpriv", "--bounding-set=-all,+sys_chroot", "--inh-caps=-all"]  # cap_drop
     box.start()
-    kind, *check = box.settings["Healthcheck"]["Test"]
-    assert kind == "CMD" and box.execute(*check) == ""
-    assert "HEALTHY NODES" in box.execute("garage-lite", "status")
+    box.check_health()
     assert box.curl(S3_PORT, "/minio/health/ready") == ""
-    box.s3("/photos", "-X", "PUT")
-    box.s3("/photos/cat", "-X", "PUT", "--data-binary", "x" * 10_000)
+    store(box)
     assert box.execute("garage-lite", "setup-code").strip()
     assert 'name="code"' in box.curl(CONSOLE_PORT, "/", "--location")
     box.execute("garage-lite", "backup", "create", f"{MOUNT_POINT}/copy")
-    assert f"TMPDIR={MOUNT_POINT}" in box.settings["Env"]
     assert "lego version" in box.execute("lego", "--version")
-    assert box.stop() == 0 and "Stopped" in box.log.read_text()
-    assert {path.stat().st_uid for path in box.volume.rglob("*")} == {container.USER_ID}
+    box.stop_cleanly()
+    assert owners(volume) == {container.USER_ID}
 
-    box.restrictions = []
-    box.start("server", "/data", "--console-address", ":9090")
-    assert box.s3("/photos/cat") == "x" * 10_000
+    box.command = ["server", "/data", "--console-address", ":9090"]
+    box.start()
+    assert s3(box, "/photos/cat") == CONTENT
     assert 'name="code"' in box.curl(9090, "/", "--location")
-    assert box.stop() == 0
+    box.stop_cleanly()
+
+
+def test_the_manuals_pod_starts_twice(create, volume):
+    (described,), group = POD["containers"], POD["securityContext"]["fsGroup"]
+    assert described["image"].endswith(f":{NONROOT_TAG}")
+    box = create(NONROOT, **LOCKED_DOWN)
+    assert POD["securityContext"]["runAsNonRoot"] and int(box.user.split(":")[0]) != 0
+    os.chown(volume, 0, 0)
+    for is_first in (True, False):
+        # What the kubelet does for fsGroup at each start of a pod.
+        for path in (volume, *volume.rglob("*")):
+            os.chown(path, -1, group)
+            path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+        box.start()
+        probe = described["readinessProbe"]["httpGet"]
+        box.curl(probe["port"], probe["path"])
+        if is_first:
+            store(box)
+        assert s3(box, "/photos/cat") == CONTENT
+        box.stop_cleanly()
+
+
+def set_up(name, tag, runs_as, *, at=MOUNT_POINT, owner=1000, mode=0o755, **options):
+    return pytest.param(tag, runs_as, at, owner, mode, options, id=f"{name}{tag}")
+
+
+@pytest.mark.parametrize(
+    ("tag", "runs_as", "at", "owner", "mode", "options"),
+    [
+        set_up("defaults", NONROOT, 1000),
+        set_up("cap_drop", NONROOT, 1000, **CAP_DROP),
+        set_up("no-new-privileges", NONROOT, 1000, **LOCKED_DOWN),
+        set_up("init", NONROOT, 1000, init=True, **CAP_DROP),
+        set_up("mode-777", NONROOT, 1000, owner=0, mode=0o777),
+        set_up("defaults", DEFAULT, 1000),
+        set_up("another-owner", DEFAULT, 1234, owner=1234, init=True),
+        set_up("export", DEFAULT, 0, at="/export", owner=0, command=["server", "/export"]),
+        set_up(
+            "new-host-folder",
+            DEFAULT,
+            0,
+            at="/minio_data",
+            owner=0,
+            command=["minio", "server", "/minio_data"],
+            **LOCKED_DOWN,
+        ),
+        set_up(
+            "shell",
+            DEFAULT,
+            1000,
+            entrypoint=["sh", "-c", "mkdir -p /data/first && exec minio server /data"],
+        ),
+    ],
+)
+def test_a_set_up_starts_restarts_and_stops(create, volume, tag, runs_as, at, owner, mode, options):
+    box = create(tag, mounts={at: folder(volume, owner, mode)}, **options)
+    first_run(box)
+    later_run(box)
+    assert owners(volume) == {runs_as}
+
+
+def test_the_default_tag_changes_its_user_without_capabilities(create, volume):
+    box = create(DEFAULT, **CAP_DROP)
+    first_run(box)
+    box.start()
+    box.execute("garage-lite", "backup", "create", f"{MOUNT_POINT}/copy")  # it needs TMPDIR
+    box.stop_cleanly()
+    assert owners(volume) == {1000}
+
+
+@pytest.mark.parametrize(
+    "options",
+    [CAP_DROP, {"capabilities": ["SETUID", "SETGID", "DAC_OVERRIDE"], "no_new_privileges": True}],
+    ids=["cap_drop", "without-kill"],
+)
+def test_the_default_tag_says_when_its_init_cannot_stop_it(create, options):
+    box = create(DEFAULT, init=True, **options)
+    box.start()
+    assert re.search(f"a stop will kill the node.* tag {NONROOT_TAG}", box.log.read_text())
+    assert box.stop() != 0
+
+
+@pytest.mark.parametrize(
+    "obstacle", ["volume", "configuration", "password", "node-in-roots-folder"]
+)
+def test_the_default_tag_names_the_other_when_that_would_start(create, volume, tmp_path, obstacle):
+    options = LOCKED_DOWN | {"mounts": {MOUNT_POINT: volume}}
+    private = tmp_path / "private"
+    private.write_text(GARAGE_CONFIG.replace("/var/lib/garage", MOUNT_POINT))
+    os.chown(private, 1000, 1000)
+    private.chmod(0o600)
+    if obstacle == "configuration":
+        options["mounts"]["/etc/garage.toml"] = private
+    elif obstacle == "password":
+        private.write_text("a-long-password")
+        options["mounts"]["/secret"] = private
+        options["environment"] = SERVICE["environment"] | {"MINIO_ROOT_PASSWORD_FILE": "/secret"}
+    elif obstacle == "node-in-roots-folder":
+        options["no_new_privileges"] = False
+        folder(folder(volume, 0, 0o777) / "meta", 1000, 0o700)
+    before = list(volume.rglob("*"))
+    assert f"Use the image's tag {NONROOT_TAG}" in create(DEFAULT, **options).refusal()
+    assert list(volume.rglob("*")) == before
+    create(NONROOT, **options).start()
+
+
+def test_the_other_tag_is_not_named_for_a_third_user(create, volume):
+    folder(volume, 1234)
+    said = create(DEFAULT, **LOCKED_DOWN).refusal()
+    assert 'user: "1234:1234"' in said and NONROOT not in said
+
+
+def test_the_nonroot_tag_says_why_it_cannot_write(create, volume):
+    folder(volume, 0)
+    said = create(NONROOT).refusal()
+    assert "/data belongs to 0:0" in said and "chown -R 1000:1000" in said
+    assert "fsGroup: 1000" in said and f"tag {VERSION} without" in said
+    assert not list(volume.iterdir())
+    said = create(NONROOT, command=["server", "/export"]).refusal()
+    assert "No volume is mounted for /export" in said and "chown" not in said
+
+
+def test_a_volume_moves_between_the_tags(create, volume):
+    first_run(create(DEFAULT))
+    later_run(create(NONROOT, **LOCKED_DOWN))
+    later_run(create(DEFAULT))
+    assert owners(volume) == {1000}
+
+
+def test_roots_volume_moves_to_the_nonroot_tag_as_the_manual_says(create, volume):
+    first_run(create(DEFAULT, mounts={MOUNT_POINT: folder(volume, 0)}))
+    assert "chown -R 1000:1000" in create(NONROOT).refusal()
+    (line,) = (each for each in shown("../container", "sh", 3).splitlines() if "chown" in each)
+    options, _, words = line.partition(" garage-lite ")
+    assert "--user 0:0" in options and "--entrypoint chown" in options
+    added = re.findall(r"--cap-add (\w+)", options)
+    tool = create(NONROOT, **LOCKED_DOWN | {"capabilities": added}, user="0:0")
+    tool.entrypoint, tool.command = ["chown"], shlex.split(words)
+    assert tool.launch().wait() == 0, tool.log.read_text()
+    later_run(create(NONROOT, **LOCKED_DOWN))
+
+
+def garage_mounts(directory, config, meta, data):
+    """Return the mounts of Garage's compose file, with the owners of the two folders."""
+    (directory / "garage.toml").write_text(GARAGE_CONFIG)
+    (directory / "garage.toml").chmod(0o644)
+    return {
+        config: directory / "garage.toml",
+        "/var/lib/garage/meta": folder(directory / "meta", meta),
+        "/var/lib/garage/data": folder(directory / "data", data),
+    }
+
+
+@pytest.mark.parametrize(
+    ("tag", "config", "meta", "data", "runs_as", "options"),
+    [
+        pytest.param(DEFAULT, "/etc/garage.toml", 0, 0, 0, {}, id="compose"),
+        pytest.param(DEFAULT, "/etc/garage.toml", 1000, 0, 0, {}, id="only-meta-is-the-users"),
+        pytest.param(DEFAULT, "/g.toml", 1234, 1234, 1234, {"read_only": True}, id="option"),
+        pytest.param(DEFAULT, "/g.toml", 0, 0, 0, CAP_DROP, id="option-cap_drop"),
+        pytest.param(NONROOT, "/g.toml", 1000, 1000, 1000, LOCKED_DOWN, id="option-nonroot"),
+    ],
+)
+def test_garages_commands_work(create, tmp_path, tag, config, meta, data, runs_as, options):
+    words = ["/garage", *([] if config == "/etc/garage.toml" else ["-c", config])]
+    box = create(tag, mounts=garage_mounts(tmp_path, config, meta, data), **options)
+    box.command, box.environment = [*words, "server"], {}
+    box.start()
+    node = box.execute(*words, "node", "id", "-q")[:16]
+    box.execute(*words, "layout", "assign", "-z", "home", "-c", "1G", node)
+    box.execute(*words, "layout", "apply", "--version", "1")
+    box.check_health()
+    box.stop_cleanly()
+    assert not re.search("not in a volume|WARN.*MINIO", box.log.read_text())
+
+    box.entrypoint, box.command = box.command, []  # Kubernetes' `command` replaces the entry point
+    box.start()
+    assert re.search(f"{node}.* home ", box.execute("/garage", "status"))
+    box.stop_cleanly()
+    assert owners(tmp_path / "meta") | owners(tmp_path / "data") == {runs_as}
+
+
+def test_the_nonroot_tag_names_garages_folder_that_it_cannot_write(create, tmp_path):
+    mounts = garage_mounts(tmp_path, "/etc/garage.toml", 1000, 0)
+    said = create(NONROOT, mounts=mounts, command=["/garage", "server"]).refusal()
+    assert "/var/lib/garage/data belongs to 0:0. Run `chown -R 1000:1000`" in said
 
 
 @pytest.mark.parametrize("name", MINIO_SERVICES)
-def test_a_minio_service_needs_only_the_image_name(box, name, request):
+def test_a_minio_service_needs_only_the_image_name(create, volume, name):
     service = MINIO_SERVICES[name]
-    box.mount_point, box.port = service.get("volume", MOUNT_POINT), service.get("port", S3_PORT)
-    box.writable_tmp = service.get("writable_tmp", False)
-    if "volume" in service:
-        target = Path(f"{box.root}{box.mount_point}")
-        *_, top = (each for each in (target, *target.parents) if not each.exists())
-        target.mkdir(parents=True)
-        request.addfinalizer(lambda: shutil.rmtree(top))
+    box = create(DEFAULT, mounts={service.get("volume", MOUNT_POINT): volume})
+    box.read_only, port = not service.get("writable_tmp"), service.get("port", S3_PORT)
     if "volume" in service or service.get("root_owned"):
-        os.chown(box.volume, 0, 0)
+        os.chown(volume, 0, 0)
     if service.get("old_variables"):
         names = ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY")
         box.environment = dict(zip(names, box.environment.values(), strict=True))
     box.environment |= service.get("environment", {})
-    if "entrypoint" in service:
-        box.settings = box.settings | {"Entrypoint": service["entrypoint"], "Cmd": []}
+    box.entrypoint, box.command = service.get("entrypoint"), shlex.split(service.get("command", ""))
 
-    box.start(*shlex.split(service.get("command", "")))
-    for check in (*service["checks"], box.settings["Healthcheck"]["Test"][1:]):
+    box.start()
+    for check in service["checks"]:
         box.execute(*(check if isinstance(check, list) else ("/bin/sh", "-c", check)))
+    box.check_health()
     buckets, log = service.get("buckets", []), box.log.read_text
-    until(lambda: re.findall("<Name>(.*?)<", box.s3("/")) == buckets, log=log)
-    box.s3("/new", "-X", "PUT")
+    until(lambda: re.findall("<Name>(.*?)<", s3(box, "/", port=port)) == buckets, log=log)
+    s3(box, "/new", "-X", "PUT", port=port)
     for bucket in ("new", *buckets):
-        box.s3(f"/{bucket}/cat", "-X", "PUT", "--data-binary", "x" * 10_000)
+        s3(box, f"/{bucket}/cat", "-X", "PUT", "--data-binary", CONTENT, port=port)
     assert "|".join(re.findall("no effect on Garage Lite: (.*)", log())) == service.get(
         "ignored", ""
     )
-    assert (box.volume / "meta/node_key").stat().st_uid == box.volume.stat().st_uid
+    assert (volume / "meta/node_key").stat().st_uid == volume.stat().st_uid
     if "wait" not in str(service.get("entrypoint")):  # a shell that waits passes no signal on
         assert box.stop() == 0
 
 
-def test_minios_data_is_left_alone(box):
-    (box.volume / ".minio.sys").mkdir()
-    box.launch("minio", "server", MOUNT_POINT)
-    assert box.process.wait(READY_SECONDS_MAX) == 1
-    assert "garage-lite import" in box.log.read_text()
-    assert [path.name for path in box.volume.rglob("*")] == [".minio.sys"]
-
-
-def test_a_volume_of_another_user_gets_advice(box):
-    os.chown(box.volume, 0, 0)
-    box.settings = box.settings | {"User": "1000:1000"}
-    box.launch()
-    assert box.process.wait(READY_SECONDS_MAX) == 1
-    assert "chown -R 1000:1000" in box.log.read_text()
-    assert not list(box.volume.iterdir())
-
-
-def test_it_has_certificates_and_knows_that_it_is_a_container(image):
-    root, _ = image
-    bundle = root / os.readlink(root / "usr/lib/ssl/cert.pem").lstrip("/")
-    assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
-    assert f" {CONTAINER_DIRECTORY}/garage-lite " in (root / "usr/bin/garage-lite").read_text()
+def test_minios_data_is_left_alone(create, volume):
+    (volume / ".minio.sys").mkdir()
+    assert "garage-lite import" in create(DEFAULT, command=["minio", "server", "/data"]).refusal()
+    assert [path.name for path in volume.rglob("*")] == [".minio.sys"]

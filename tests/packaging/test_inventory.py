@@ -73,9 +73,11 @@ def test_a_product_without_a_security_update_is_deleted(product: Path, monkeypat
         fixed["zlib1g"] = version
         security.require_current(product, ARCHITECTURES["amd64"])
     fixed["zlib1g"] = "1:1.2+u10"
+    (variant := product.with_name("program-nonroot")).write_bytes(b"frozen")
+    inventory.write(variant, "container", "1.0", [], product)
     with pytest.raises(SystemExit, match=r"zlib1g 1:1.2\+u9 < 1:1.2\+u10"):
-        security.require_current(product, ARCHITECTURES["amd64"])
-    assert not product.exists()
+        security.require_current(product, ARCHITECTURES["amd64"], [variant])
+    assert not list(product.parent.glob("program*"))
 
 
 def test_a_static_library_gets_its_licence_from_its_smallest_package() -> None:

@@ -95,6 +95,8 @@ def test_both_keys_and_the_address_are_built_in(tmp_path: Path) -> None:
     [
         ("garage-lite_1.2~rc1_armhf.deb", ("deb", "armhf")),
         ("garage-lite-1.2rc1-amd64", ("binary", "amd64")),
+        ("garage-lite-1.2-arm64.oci.tar", ("container", "arm64")),
+        ("garage-lite-1.2-armhf-nonroot.oci.tar", ("container", "armhf")),
     ],
 )
 def test_a_product_says_how_it_was_built(name: str, built: tuple[str, str]) -> None:

@@ -114,7 +114,7 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
     for arch in ARCHITECTURES:
         (tmp_path / "tree/DEBIAN/control").write_text(CONTROL.replace("all", arch))
         subprocess.run(["dpkg-deb", "--build", tmp_path / "tree", tmp_path], check=True)
-        for end in ("", ".oci.tar", ".img.xz"):
+        for end in ("", ".oci.tar", "-nonroot.oci.tar", ".img.xz"):
             (tmp_path / f"garage-lite-1.0-{arch}{end}").write_bytes(lzma.compress(b"", preset=0))
     monkeypatch.setattr(freezing, "version", lambda: "1.0")
     monkeypatch.setattr(publishing, "WORK", tmp_path / "work")
@@ -136,6 +136,10 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
     files = {*os.listdir(folder), "apt/garage-lite.asc"} - {"index.html", "apt"}
     assert sorted(re.findall('href="(.*?)"', page)) == sorted(files)
     assert re.search(r"Pi 2 \(armhf\)</h2>\n<ul>\n.*armhf.img.xz.*Image to flash", page)
+    summed = (folder / "SHA256SUMS").read_text()
+    for arch in ARCHITECTURES:
+        assert re.search(rf'{arch}-nonroot\.oci\.tar" download>Container image that never', page)
+        assert f"{arch}-nonroot.oci.tar\n" in summed
 
     def verifies():
         """Follow the manual's steps in a folder with one download."""

@@ -1,0 +1,146 @@
+"""Runs a container image with runc, the runtime below Docker, Podman and Kubernetes.
+
+The attributes of `Container` stand for the options of a compose service, with Docker's defaults.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import tarfile
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from tests.process import READY_SECONDS_MAX
+from tests.waiting import until
+
+DOCKER_CAPABILITIES = [
+    *("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
+    *("SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
+]
+
+
+class Image(NamedTuple):
+    root: Path
+    settings: dict[str, Any]
+    layers: list[str]
+
+
+def unpack(archive: Path, name: str, directory: Path) -> Image:
+    """Unpack the image by its OCI index, and check that Docker's manifest agrees."""
+    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
+    root = directory / "root"
+    subprocess.run(["umoci", "raw", "unpack", "--image", f"{directory}:{name}", root], check=True)
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    (docker,) = json.loads((directory / "manifest.json").read_text())
+    assert docker["RepoTags"] == [name]
+    assert all(tarfile.is_tarfile(directory / layer) for layer in docker["Layers"])
+    settings = json.loads((directory / docker["Config"]).read_text())["config"]
+    return Image(root, settings, docker["Layers"])
+
+
+class Container:
+    """One container, with a network of its own. Its writable layer outlasts a restart."""
+
+    def __init__(self, image: Image, directory: Path) -> None:
+        self.directory, self.settings = directory, image.settings
+        self.root, self.log = directory / "root", directory / "log"
+        directory.mkdir()
+        subprocess.run(["cp", "-al", image.root, self.root], check=True)
+        self.mounts: dict[str, Path] = {}
+        self.environment: dict[str, str] = {}
+        self.entrypoint: list[str] | None = None
+        self.command: list[str] = []
+        self.user: str = image.settings["User"]
+        self.capabilities = DOCKER_CAPABILITIES
+        self.no_new_privileges = self.init = self.read_only = False
+        self.process: subprocess.Popen[bytes] | None = None
+        self._name = f"garage-lite-test-{os.getpid()}-{directory.name}"
+        self._runc = ["runc", "--root", str(directory / "state")]
+
+    def _specification(self) -> dict[str, Any]:
+        if self.entrypoint is None:
+            words = self.settings["Entrypoint"] + (self.command or self.settings["Cmd"])
+        else:
+            words = self.entrypoint + self.command
+        uid, gid = map(int, self.user.split(":"))
+        bounding = [f"CAP_{name}" for name in self.capabilities]
+        held = [] if uid else bounding
+        given = [f"{name}={value}" for name, value in self.environment.items()]
+        return {
+            "ociVersion": "1.0.2",
+            "root": {"path": str(self.root), "readonly": self.read_only},
+            "process": {
+                "user": {"uid": uid, "gid": gid},
+                "args": ["/usr/bin/tini", "--"] * self.init + words,  # Docker's init is tini too
+                "cwd": self.settings["WorkingDir"],
+                "env": self.settings["Env"] + given,
+                "noNewPrivileges": self.no_new_privileges,
+                "capabilities": {"bounding": bounding, "effective": held, "permitted": held},
+            },
+            "mounts": [
+                {"destination": "/proc", "type": "proc", "source": "proc"},
+                {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"},
+                *(
+                    {"destination": point, "source": str(source), "options": ["bind"]}
+                    for point, source in self.mounts.items()
+                ),
+            ],
+            "linux": {"namespaces": [{"type": each} for each in ("pid", "mount", "network")]},
+        }
+
+    def launch(self) -> subprocess.Popen[bytes]:
+        (self.directory / "config.json").write_text(json.dumps(self._specification()))
+        run = [*self._runc, "run", "--pid-file=pid", self._name]
+        with self.log.open("wb") as log:
+            self.process = subprocess.Popen(
+                run, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+        return self.process
+
+    def start(self) -> None:
+        process, log = self.launch(), self.log.read_text
+        until(lambda: "is ready" in log(), process=process, log=log)
+
+    def refusal(self) -> str:
+        """Start a container that must fail, and return its output."""
+        assert self.launch().wait(READY_SECONDS_MAX) == 1, self.log.read_text()
+        return self.log.read_text()
+
+    def execute(self, *command: str) -> str:
+        """Like `docker exec`. The command must succeed."""
+        return _output([*self._runc, "exec", self._name, *command])
+
+    def check_health(self) -> None:
+        kind, *check = self.settings["Healthcheck"]["Test"]
+        assert kind == "CMD" and self.execute(*check) == ""
+
+    def curl(self, port: int | str, path: str, *options: str) -> str:
+        """Send a request to the container's own network."""
+        enter = ["nsenter", f"--target={(self.directory / 'pid').read_text()}", "--net"]
+        curl = ["curl", "-sS", "--noproxy", "*", "--fail-with-body", *options]
+        return _output([*enter, *curl, f"http://127.0.0.1:{port}{path}"])
+
+    def stop(self) -> int:
+        """Like `docker stop`. Returns the exit status."""
+        assert self.process is not None
+        _output([*self._runc, "kill", self._name, self.settings["StopSignal"]])
+        return self.process.wait(READY_SECONDS_MAX)
+
+    def stop_cleanly(self) -> None:
+        status, log = self.stop(), self.log.read_text()
+        assert status == 0 and "Stopped" in log and "-nonroot" not in log, log
+
+    def remove(self) -> None:
+        if self.process is not None and self.process.poll() is None:
+            subprocess.run([*self._runc, "delete", "--force", self._name], capture_output=True)
+            self.process.wait(READY_SECONDS_MAX)
+
+
+def _output(command: list[str]) -> str:
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
