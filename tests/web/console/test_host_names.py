@@ -7,17 +7,9 @@ from contextlib import closing
 import pytest
 
 from tests.process import NodeProcess, free_ports
-from tests.web.console.visitor import new_member
+from tests.web.console.visitor import new_member, publish
 
 pytestmark = pytest.mark.tier("slow")
-WEBSITE = {"websiteAccess": {"enabled": True, "indexDocument": "index.html"}}
-
-
-def publish(user, name):
-    made = user.ask("POST", "/v2/CreateBucket", {"globalAlias": name})["id"]
-    user.ask("PUT", f"/api/objects/{made}/content", name.encode(), key="index.html")
-    user.ask("POST", "/v2/UpdateBucket", WEBSITE, id=made)
-    return made
 
 
 def test_every_way_is_refused_and_a_new_root_domain_shows_its_conflicts(tmp_path, monkeypatch):

@@ -62,6 +62,15 @@ def new_member(node, name, **fields):
     return visitor
 
 
+def publish(visitor, name):
+    """Create a website whose home page is its name, and return the bucket's id."""
+    made = visitor.ask("POST", "/v2/CreateBucket", {"globalAlias": name})["id"]
+    visitor.ask("PUT", f"/api/objects/{made}/content", name.encode(), key="index.html")
+    access = {"enabled": True, "indexDocument": "index.html"}
+    visitor.ask("POST", "/v2/UpdateBucket", {"websiteAccess": access}, id=made)
+    return made
+
+
 def link_status(node, link):
     host = node.endpoint.removeprefix("http://")
     with closing(http.client.HTTPConnection(host, timeout=60)) as connection:

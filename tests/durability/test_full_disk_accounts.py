@@ -1,0 +1,39 @@
+"""Tests that the owner can remove another administrator while the disk is completely full."""
+
+from contextlib import closing
+
+from tests.durability.small_disk import fill_up, small_disk
+from tests.e2e.browser import PASSWORD
+from tests.e2e.conftest import ConsoleNode
+from tests.process import REGION
+from tests.sigv4 import Client, Signer
+from tests.web.console.visitor import Visitor, new_member
+
+
+def test_admin_disables_and_deletes_an_administrator_on_a_full_disk(tmp_path):
+    with small_disk(tmp_path / "disk", 96) as disk:
+        node = ConsoleNode(disk)
+        node.log = tmp_path / "log"
+        node.start()
+        try:
+            node.lay_out()
+            node.claim()
+            boss, admin = new_member(node, "boss", administrator=True), Visitor(node)
+            key = node.asked("CreateKey", {"account": "boss"})
+            host = node.endpoint.removeprefix("http://")
+            signer = Signer(host, key["accessKeyId"], key["secretAccessKey"], REGION)
+
+            def states():
+                with closing(Client(node.endpoint, signer)) as client:
+                    return boss.status, client.call("GET", "").status
+
+            fill_up(disk / "filler")
+            assert states() == (200, 200)
+            assert admin.log_in("admin", PASSWORD).status == 303
+            admin.ask("POST", "/v2/UpdateAccount", {"name": "boss", "disabled": True})
+            assert states() == (401, 403)
+            node.cli("account", "enable", "boss")
+            admin.ask("POST", "/v2/DeleteAccount", {"name": "boss"}, password=PASSWORD)
+            assert states() == (401, 403)
+        finally:
+            node.kill()
