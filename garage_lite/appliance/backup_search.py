@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Files
@@ -111,7 +112,7 @@ def search(files: Files, root: str) -> list[FoundBackup]:
             found.append(_folder(files, path))
         elif depth < DEPTH_MAX:
             try:
-                names = [name for name in files.names(path) if name.endswith("/")]
+                names = [n for n in files.names(path) if n.endswith("/") and not is_system_entry(n)]
             except OSError as error:
                 if _USUAL_NAME.search(path.rpartition("/")[2]):
                     is_locked = isinstance(error, PermissionError) and path == f"{root}/{BACKUPS}"

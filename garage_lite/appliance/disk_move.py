@@ -13,11 +13,13 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
+from itertools import filterfalse
 from typing import Final
 
 from garage_lite.appliance.config_edit import read_settings, with_setting
 from garage_lite.appliance.data_locations import DATA, METADATA, MOVING
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.foreign import is_system_entry, remove_tree
 from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.core.limits import GIB, KIB, MIB
 from garage_lite.core.ports import File, OpenMode
@@ -73,7 +75,7 @@ class DiskMove:
         Raises GarageLiteError, OSError or what `report` raises. Then call `discard`.
         """
         files = self._files
-        self._remove(self._staging)  # left by a power cut
+        remove_tree(self._files, self._staging)  # left by a power cut
         total = 0
         for path in self._entries():
             report(0)
@@ -95,18 +97,18 @@ class DiskMove:
                 files.sync_directory(f"{self._staging}/{path}")
         for name in (DATA, METADATA):
             files.rename(f"{self._staging}/{name}", f"{self.new}/{name}")
-        files.remove_directory(self._staging)
+        remove_tree(files, self._staging)
         files.sync_directory(self.new)
 
     def discard(self) -> None:
         """Delete the copy, which garage.toml must not name. Raises OSError."""
         for name in (METADATA, DATA, MOVING):
-            self._remove(f"{self.new}/{name}")
+            remove_tree(self._files, f"{self.new}/{name}")
 
     def remove_old(self) -> None:
         """Delete the originals, once the node runs on the copy. Raises OSError."""
         for name in (METADATA, DATA):
-            self._remove(f"{self.old}/{name}")
+            remove_tree(self._files, f"{self.old}/{name}")
         self._files.sync_directory(self.old)
 
     def _entries(self, directory: str = "") -> Iterator[str]:
@@ -115,7 +117,7 @@ class DiskMove:
         names = (
             self._files.names(f"{root}/{directory}") if directory else (f"{METADATA}/", f"{DATA}/")
         )
-        for name in names:
+        for name in filterfalse(is_system_entry, names):
             path = f"{directory}{name}"
             if self._host.resolve(f"{root}/{path}") != f"{root}/{path}".rstrip("/"):
                 raise DataDirError(f"{self.old}/{path} is a symbolic link, which can't be moved")
@@ -145,20 +147,6 @@ class DiskMove:
             for offset in range(0, file.size(), MIB):
                 tick()
                 yield file.read_at(offset, MIB)
-
-    def _remove(self, directory: str) -> None:
-        if not self._files.exists(directory):
-            return
-        for name in self._files.names(directory):
-            path = f"{directory}/{name.rstrip('/')}"
-            is_link = (
-                self._host.resolve(path) != f"{self._host.resolve(directory)}/{name.rstrip('/')}"
-            )
-            if name.endswith("/") and not is_link:
-                self._remove(path)
-            else:
-                self._files.remove(path)
-        self._files.remove_directory(directory)
 
 
 def _write_sparse(file: File, offset: int, chunk: bytes) -> None:

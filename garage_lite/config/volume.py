@@ -12,6 +12,7 @@ import os
 from typing import Final
 
 from garage_lite.config.secret_files import write_secret
+from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.errors import DataDirError, InvalidName
 from garage_lite.core.store.catalog.names import check_bucket_name
 
@@ -89,20 +90,20 @@ def _asks_for_bucket(directory: str, name: str) -> bool:
 def is_empty_folder(path: str) -> bool:
     try:
         with os.scandir(path) as entries:
-            return not any(entries)
+            return all(is_system_entry(entry.name) for entry in entries)
     except OSError:
         return False
 
 
 def foreign_names(directory: str) -> list[str]:
     """Return the visible entries of a volume that do not belong to a node."""
-    return sorted(set(glob.glob("*", root_dir=directory)) - {*_OWN_NAMES, "lost+found"})
+    names = glob.glob("*", root_dir=directory)
+    return sorted(name for name in names if name not in _OWN_NAMES and not is_system_entry(name))
 
 
 def _refuse_minio_data(directory: str) -> None:
-    if glob.glob(_MINIO_MARK, root_dir=directory) or glob.glob(
-        f"*/{_MINIO_MARK}", root_dir=directory
-    ):
+    places = ("", *_OWN_NAMES, *foreign_names(directory))
+    if any(os.path.lexists(os.path.join(directory, place, _MINIO_MARK)) for place in places):
         raise DataDirError(
             f"{directory} holds MinIO's data ({_MINIO_MARK}), which Garage Lite cannot read."
             " Nothing was changed. Keep MinIO running on that directory, give Garage Lite an empty"

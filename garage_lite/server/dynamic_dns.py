@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TYPE_CHECKING
 
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.workers.runtime.job_files import JobFiles
@@ -38,7 +39,7 @@ def add_dynamic_dns(
         runner, clock = node.workers.runner, node.platform.clock
         return await DynamicDns(runner, JobFiles(files, directory), clock, network).start()
 
-    service = Lazy(load, lambda: files.exists(directory) and bool(files.names(directory)))
+    service = Lazy(load, lambda: files.exists(directory) and bool(own_names(files, directory)))
 
     def names() -> list[str]:
         settings = service.loaded and service.loaded.settings

@@ -8,6 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
 from garage_lite.core.block.pacing import TokenBucket
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.workers.runtime.lazy import Lazy
@@ -71,4 +72,4 @@ def lazy_mirrors(node: Node, mesh: Mesh, admin: AdminContext) -> Lazy[Mirrors]:
         )
         return await Mirrors(services).start()
 
-    return Lazy(load, lambda: files.exists(directory) and bool(files.names(directory)))
+    return Lazy(load, lambda: files.exists(directory) and bool(own_names(files, directory)))

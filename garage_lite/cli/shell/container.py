@@ -22,6 +22,7 @@ from garage_lite.cli.shell.parse import HelpRequested, Parser, UsageError, Value
 from garage_lite.config import DEFAULT_CONFIG_FILE
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.config.volume import holds_node
+from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.text.normalize import printable
 
 log = logging.getLogger(__name__)
@@ -57,6 +58,7 @@ def find_volume(fixed: str) -> str:
         for mount in _mount_points()
         for depth in ("", "*/", "*/*/")
         for path in glob.glob(f"{glob.escape(mount)}/{depth}meta/node_key")
+        if not any(map(is_system_entry, Path(path).relative_to(mount).parts))
     }
     return found.pop() if len(found) == 1 else default_volume(fixed)
 

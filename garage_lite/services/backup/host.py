@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.lock import locked, try_lock
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -115,9 +116,9 @@ class Host:
 
 def _give_below(top: str, user: User, only: Sequence[str] | None = None) -> None:
     for path, directories, names, descriptor in os.fwalk(top):
-        if only is not None and path == top:
-            directories[:] = [name for name in directories if name in only]
-            names[:] = [name for name in names if name in only]
+        for entries in (directories, names):
+            chosen = entries if only is None or path != top else set(entries).intersection(only)
+            entries[:] = [name for name in chosen if not is_system_entry(name)]
         for name in (*directories, *names):
             os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
 

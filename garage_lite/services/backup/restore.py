@@ -21,6 +21,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, is_unused
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.high_water import forget_marks
 from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, examine
@@ -275,11 +276,11 @@ class _Target:
     def _is_metadata_empty(self) -> bool:
         """Return whether there is no store, or only that of a new node that was never used."""
         files = self._files
-        if not files.exists(self.metalog) or not files.names(self.metalog):
+        if not files.exists(self.metalog) or not own_names(files, self.metalog):
             return True
-        subdirectories = [name for name in files.names(self.metalog) if name.endswith("/")]
+        subdirectories = [name for name in own_names(files, self.metalog) if name.endswith("/")]
         if any(
-            name != f"{SNAPSHOTS}/" or files.names(f"{self.metalog}/{SNAPSHOTS}")
+            name != f"{SNAPSHOTS}/" or own_names(files, f"{self.metalog}/{SNAPSHOTS}")
             for name in subdirectories
         ):
             return False
@@ -328,7 +329,7 @@ class _Target:
         if files.exists(f"{plan.metadata_dir}/{LOSSES_NAME}"):  # they were another store's
             files.remove(f"{plan.metadata_dir}/{LOSSES_NAME}")
         forget_marks(files, [plan.metadata_dir, *self._data_paths])
-        for name in files.names(self.metalog):
+        for name in own_names(files, self.metalog):
             if not name.endswith("/"):
                 files.remove(f"{self.metalog}/{name}")
         for path in self._data_paths:

@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote, quote_plus
 
+from garage_lite.core.disk.fs import foreign
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.net.programs import run_program
 from garage_lite.core.ports import Entropy
 from garage_lite.services.certificates.builds import DEBIAN, LegoBuild, compiled_providers, identify
@@ -255,7 +257,7 @@ class Lego:
         self._directory.mkdir(mode=0o700, exist_ok=True)
         remove_tree(home / "certificates")
         remove_tree(self._challenges)
-        self._challenges.mkdir(parents=True)
+        self._challenges.mkdir(parents=True, exist_ok=True)
         home.mkdir(exist_ok=True)
         (home / "ca.pem").write_text(f"{ca_certificate}\n")
 
@@ -269,12 +271,7 @@ def _take_pair(folder: Path, name: str) -> bytes:
 
 def remove_tree(path: Path) -> None:
     """Remove a file or a folder with its content, if it exists. This blocks. Raises OSError."""
-    if path.is_dir() and not path.is_symlink():
-        for child in path.iterdir():
-            remove_tree(child)
-        path.rmdir()
-    else:
-        path.unlink(missing_ok=True)
+    foreign.remove_tree(LocalFiles(), str(path))
 
 
 async def _run(

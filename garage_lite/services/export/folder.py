@@ -32,6 +32,7 @@ from blake3 import blake3
 from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.foreign import NOT_EMPTY_ERRNOS, is_foreign, is_system_entry
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.ids import BucketId
 from garage_lite.services.export import manifest
@@ -203,7 +204,11 @@ class Folder:
         if stat_entry(self._state, _PREVIOUS) is not None:
             os.unlink(_PREVIOUS, dir_fd=self._state)
         for name in ("tmp", "names"):
-            os.rmdir(name, dir_fd=self._state)
+            try:
+                os.rmdir(name, dir_fd=self._state)
+            except OSError as error:
+                if error.errno not in NOT_EMPTY_ERRNOS:  # other software has put something there
+                    raise
 
     def _rename(self, source: str, target: str) -> None:
         os.rename(source, target, src_dir_fd=self._state, dst_dir_fd=self._state)
@@ -248,7 +253,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
     if stat_entry(root, STATE_DIRECTORY) is not None:
         state = open_directory(root, STATE_DIRECTORY)
         try:
-            names = os.listdir(state)
+            names = [name for name in os.listdir(state) if not is_foreign(name)]
             if _OWNER in names:
                 with _open(state, _OWNER, "rb") as file:
                     text = file.read(4096)
@@ -256,7 +261,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
             os.close(state)
     if not text:
         with os.scandir(root) as found:
-            foreign = any(each.name not in (STATE_DIRECTORY, "lost+found") for each in found)
+            foreign = any(e.name != STATE_DIRECTORY and not is_system_entry(e.name) for e in found)
         if foreign or set(names) - {_OWNER}:
             raise ExportFailed(
                 f"{path} is not empty and is not the folder of an earlier export. Choose a new or "
@@ -304,4 +309,8 @@ def _temporary_name(record: Record) -> str:
 
 def _empty(directory: int) -> None:
     for name in os.listdir(directory):
-        os.unlink(name, dir_fd=directory)
+        try:
+            os.unlink(name, dir_fd=directory)
+        except OSError:
+            if not is_foreign(name):
+                raise

@@ -39,6 +39,7 @@ from garage_lite.core.disk.fs.atomic import (
     read_whole,
     replace_whole,
 )
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
@@ -200,8 +201,13 @@ def knows_directories(state: SmallState) -> bool:
 
 def is_unused(files: Files, path: str) -> bool:
     """Return whether a directory is missing, or holds nothing but what opening it creates."""
-    own = {MARKER_NAME, f"{MARKER_NAME}.new", POSITION_NAME, f"{TEMPORARY}/", "lost+found/"}
-    return not files.exists(path) or own.issuperset(files.names(path))
+    own = {MARKER_NAME, f"{MARKER_NAME}.new", POSITION_NAME, f"{TEMPORARY}/"}
+    return not files.exists(path) or own.issuperset(own_names(files, path))
+
+
+def unfinished_files(files: Files, path: str) -> list[str]:
+    """Return the names of the node's files in the temporary folder of a data directory."""
+    return [name for name in own_names(files, f"{path}/{TEMPORARY}") if not name.endswith("/")]
 
 
 def remarked_directories(
@@ -270,7 +276,7 @@ def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
             replace_whole(files, path, MARKER_NAME, marker_text(decision.id, node).encode())
         temporary = f"{path}/{TEMPORARY}"
         files.make_directory(temporary)
-        for name in files.names(temporary):
+        for name in unfinished_files(files, path):
             files.remove(f"{temporary}/{name}")
         _probe(files, f"{temporary}/probe")
 

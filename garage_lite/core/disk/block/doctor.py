@@ -33,9 +33,15 @@ from garage_lite.core.block.markers import (
     marker_node,
 )
 from garage_lite.core.block.placement import ID_BYTES
-from garage_lite.core.disk.block.directories import TEMPORARY, read_marker, remarked_directories
+from garage_lite.core.disk.block.directories import (
+    TEMPORARY,
+    read_marker,
+    remarked_directories,
+    unfinished_files,
+)
 from garage_lite.core.disk.block.file_io import folder_numbers
 from garage_lite.core.disk.fs.atomic import read_file
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.errors import BlockCorrupt, DataDirError
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, NodeId
@@ -158,7 +164,7 @@ class BlockCheck:
 
     def _check_temporary(self, directory: str) -> None:
         temporary = f"{directory}/{TEMPORARY}"
-        names = self._files.names(temporary) if self._files.exists(temporary) else []
+        names = unfinished_files(self._files, directory) if self._files.exists(temporary) else []
         if names:
             self._findings.note("block file", temporary, f"{len(names)} unfinished (a power cut)")
 
@@ -167,7 +173,7 @@ class BlockCheck:
             first = folder * LEAVES_PER_FOLDER
             for last in self._folders(folder_path(directory, first)):
                 leaf = leaf_path(directory, first + last)
-                for text in self._files.names(leaf):
+                for text in own_names(self._files, leaf):
                     name = parse_name(text)
                     if name is None:
                         self._findings.note(

@@ -28,6 +28,7 @@ from garage_lite.core.disk.block.blocking_io import (
 )
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
+from garage_lite.core.disk.fs.foreign import is_foreign, remove_if_unused
 from garage_lite.core.errors import BlockMissing
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
@@ -217,19 +218,36 @@ class SingleFileIo:
             return PAGE_BYTES * self._files.exists(leaf_path(directory.path, leaf))
 
         with self.usage.changing(leaf, measure):
-            self.leaves[directory].remove_if_empty(leaf)
+            if not self.leaves[directory].remove_if_empty(leaf) and remove_if_unused(
+                self._files, leaf_path(directory.path, leaf)
+            ):
+                self.leaves[directory].invalidate(leaf)
 
     def has_folders(self) -> bool:
-        """Return whether any data directory has a folder for single files."""
-        return any(folder_numbers(self._files, each.path) for each in self._io.directories.values())
+        """Return whether any data directory has a folder for single files, apart from those that
+        only foreign entries keep from being removed."""
+        return any(
+            not self._has_only_foreign(folder_path(each.path, folder * LEAVES_PER_FOLDER))
+            for each in self._io.directories.values()
+            for folder in folder_numbers(self._files, each.path)
+        )
+
+    def _has_only_foreign(self, path: str) -> bool:
+        try:
+            names = self._files.names(path)
+        except OSError:  # It may hold blocks. The walk over its files reports the error.
+            return False
+        return bool(names) and all(
+            is_foreign(name) or (_is_folder(name) and self._has_only_foreign(f"{path}/{name[:2]}"))
+            for name in names
+        )
 
     def remove_empty_folders(self, directory: BlockDirectory) -> None:
         """Remove the first-level folders that are empty. The removal need not be durable."""
         for folder in folder_numbers(self._files, directory.path):
             first = folder * LEAVES_PER_FOLDER
             with self.usage.changing(first, lambda: 0):
-                if not self._files.names(folder_path(directory.path, first)):
-                    self._files.remove_directory(folder_path(directory.path, first))
+                if remove_if_unused(self._files, folder_path(directory.path, first)):
                     self.leaves[directory].invalidate(first)
 
     # --- walking
@@ -300,13 +318,17 @@ class SingleFileIo:
     def _leaf_bytes(self, leaf: int) -> int:
         paths = [leaf_path(each.path, leaf) for each in self._io.directories.values()]
         return sum(
-            PAGE_BYTES + sum(self._allocated(f"{path}/{name}") for name in self._files.names(path))
+            PAGE_BYTES
+            + sum(self._allocated(f"{path}/{n}") for n in self._files.names(path) if parse_name(n))
             for path in filter(self._files.exists, paths)
         )
 
 
 def folder_numbers(files: Files, path: str, least: int = 0) -> list[int]:
     """Return the numbers of the two-digit hexadecimal subdirectories of `path`, from `least` on."""
-    names = [name[:2] for name in files.names(path) if len(name) == 3]
-    numbers = [int(digits, 16) for digits in names if _HEX.issuperset(digits)]
+    numbers = [int(name[:2], 16) for name in files.names(path) if _is_folder(name)]
     return [number for number in numbers if number >= least]
+
+
+def _is_folder(name: str) -> bool:
+    return name[2:] == "/" and _HEX.issuperset(name[:2])

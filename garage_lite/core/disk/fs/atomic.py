@@ -6,12 +6,18 @@ are created so that they survive a power cut.
 
 from __future__ import annotations
 
+import errno
 from contextlib import closing
 from typing import Final
 
+from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 
 NEW_SUFFIX: Final = ".new"
+NO_LINK_ERRNOS: Final = frozenset(
+    {errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP, errno.ENOSYS}
+)
+"""The errors of a hard link that is not possible, although a copy is."""
 
 
 def read_file(files: Files, path: str, size_max: int | None = None) -> bytes:
@@ -49,6 +55,18 @@ def write_and_rename(files: Files, path: str, content: bytes) -> None:
         file.write_at(0, [content])
         file.sync()
     files.rename(temporary, path)
+
+
+def copy_file(files: Files, source: str, target: str, length: int | None = None) -> None:
+    """Copy a file, or its first `length` bytes, to a new one, and sync that. Raises OSError."""
+    with (
+        closing(files.open(source, OpenMode.READ)) as reader,
+        closing(files.open(target, OpenMode.CREATE)) as writer,
+    ):
+        end = reader.size() if length is None else length
+        for offset in range(0, end, MIB):
+            writer.write_at(offset, [reader.read_at(offset, min(MIB, end - offset))])
+        writer.sync()
 
 
 def make_directory_durably(files: Files, path: str) -> None:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.parity import ParityState, RepairingReader, finish
 from garage_lite.core.disk.lsm.recovery import (
     MANIFEST,
@@ -216,7 +217,7 @@ def examine(
     metadata directory or a newer version wrote it, and StorageFailed if it cannot be listed.
     """
     try:
-        names = files.names(directory)
+        names = own_names(files, directory)
     except OSError as error:
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
     access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))

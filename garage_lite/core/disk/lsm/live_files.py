@@ -16,8 +16,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.parity import PARITY_PREFIX
-from garage_lite.core.disk.lsm.recovery import repair_manifest, write_manifest
+from garage_lite.core.disk.lsm.recovery import repair_manifest, snapshot_folders, write_manifest
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile, SSTableSet
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
 from garage_lite.core.limits import MEMORY_BLOOM_FILTERS
@@ -183,8 +184,8 @@ class LiveFiles:
             try:
                 if self.files.device(parent) != self.files.device(self.directory):
                     return kept
-                for folder in [name for name in self.files.names(parent) if name.endswith("/")]:
-                    sizes = self._sizes(f"{parent}/{folder[:-1]}")
+                for folder, _ in snapshot_folders(self.files, parent):
+                    sizes = self._sizes(folder)
                     for name, size in sizes.items():
                         if (number := parse_file_number(name, SSTABLE_PREFIX)) is not None:
                             parity = PARITY_PREFIX + name.removeprefix(SSTABLE_PREFIX)
@@ -199,7 +200,7 @@ class LiveFiles:
 
     def _sizes(self, directory: str) -> dict[str, int]:
         sizes = {}
-        for name in self.files.names(directory):
+        for name in own_names(self.files, directory):
             if not name.endswith("/"):
                 with suppress(FileNotFoundError):  # The WAL writer renames spares at any time.
                     sizes[name] = self.files.file_size(f"{directory}/{name}")

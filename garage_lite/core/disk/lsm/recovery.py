@@ -10,7 +10,7 @@ only the first file. The second is therefore used only if everything that it ref
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
@@ -22,6 +22,7 @@ from garage_lite.core.disk.fs.atomic import (
     write_and_rename,
 )
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.fs.foreign import own_names, remove_if_unused
 from garage_lite.core.disk.lsm.parity import NOT_DAMAGE_ERRNOS, PARITY_PREFIX
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
 from garage_lite.core.disk.lsm.wal_writer import (
@@ -208,7 +209,7 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     """
     try:
         found = _read_manifest(files, directory, new_id)
-        names = files.names(directory)
+        names = own_names(files, directory)
         for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX):
             found.next_number = max(
                 found.next_number, *[n + 1 for n in numbers_in(names, prefix)], 1
@@ -234,7 +235,7 @@ def _read_manifest(files: Files, directory: str, new_id: bytes) -> Recovered:
     """Load or create the manifest, and bring its two copies into agreement."""
     if not files.exists(f"{directory}/{MANIFEST}"):
         make_directory_durably(files, directory)
-    names = files.names(directory)
+    names = own_names(files, directory)
     loaded = load_manifest(files, directory, names)
     if loaded is None:
         loaded = LoadedManifest(LsmManifest(new_id), "", is_in_both=False)
@@ -381,9 +382,8 @@ def _remove_garbage(files: Files, directory: str, names: list[str], found: Recov
         elif is_unlisted or is_outdated or (name.endswith(NEW_SUFFIX) and _is_store_file(name)):
             files.remove(f"{directory}/{name}")
     if SNAPSHOTS + "/" in names:
-        for name in files.names(f"{directory}/{SNAPSHOTS}"):
-            snapshot = f"{directory}/{SNAPSHOTS}/{name.rstrip('/')}"
-            if name.endswith("/") and is_unfinished(files.names(snapshot)):
+        for snapshot, content in snapshot_folders(files, f"{directory}/{SNAPSHOTS}"):
+            if is_unfinished(content):
                 remove_snapshot(files, snapshot)
 
 
@@ -411,7 +411,7 @@ def set_position(files: Files, directory: str, store_id: bytes, sequence: int) -
 
     A crash can leave the store unusable. Raises OSError or StorageFailed.
     """
-    names = files.names(directory)
+    names = own_names(files, directory)
     manifest = decode_manifest(read_whole(files, f"{directory}/{MANIFEST}") or b"")
     used = [*numbers_in(names, LOG_PREFIX), *numbers_in(names, SPARE_PREFIX)]
     for name in names:
@@ -420,6 +420,21 @@ def set_position(files: Files, directory: str, store_id: bytes, sequence: int) -
     next_number = max([manifest.next_number, *(number + 1 for number in used)])
     moved = replace(manifest, store_id=store_id, sequence=sequence, next_number=next_number)
     write_manifest(files, directory, moved)
+
+
+def snapshot_folders(files: Files, parent: str) -> Iterator[tuple[str, list[str]]]:
+    """Yield the path and the entries of each folder in `parent` that may be a snapshot.
+
+    The directory may be shared, so a folder that this user may not read is somebody else's.
+    """
+    for name in own_names(files, parent):
+        if name.endswith("/"):
+            path = f"{parent}/{name[:-1]}"
+            try:
+                names = own_names(files, path)
+            except (PermissionError, FileNotFoundError):
+                continue
+            yield path, names
 
 
 def has_manifest(names: Sequence[str]) -> bool:
@@ -434,7 +449,7 @@ def is_unfinished(names: Sequence[str]) -> bool:
 def remove_snapshot(files: Files, path: str) -> None:
     """Remove a snapshot directory. The manifest is removed first, so that a partial snapshot never
     looks complete."""
-    names = files.names(path)
+    names = [name for name in own_names(files, path) if not name.endswith("/")]
     for name in sorted(names, key=lambda name: name not in (MANIFEST, MANIFEST_COPY)):
         files.remove(f"{path}/{name}")
-    files.remove_directory(path)
+    remove_if_unused(files, path)

@@ -20,7 +20,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, make_directory_durably
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.lsm.doctor import ExaminedStore
 from garage_lite.core.disk.lsm.parity import finish
@@ -44,7 +44,6 @@ from garage_lite.core.lsm.merge import reblock
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
 
-_NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
 _UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
 _RUN_ROWS: Final = 50_000
@@ -270,7 +269,7 @@ def _link(files: Files, directory: str, name: str, target: str) -> bool:
         files.link(f"{directory}/{name}", target)
         files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
     except OSError as error:
-        if error.errno not in _NO_LINKS:
+        if error.errno not in NO_LINK_ERRNOS:
             raise
         return False
     return True

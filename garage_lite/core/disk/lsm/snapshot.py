@@ -9,20 +9,21 @@ block.
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, copy_file, make_directory_durably
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.parity import PARITY_PREFIX, finish, write_file
 from garage_lite.core.disk.lsm.recovery import (
     has_manifest,
     is_unfinished,
     remove_snapshot,
+    snapshot_folders,
     write_manifest,
 )
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
@@ -34,7 +35,6 @@ from garage_lite.core.lsm.wal import WalReader
 from garage_lite.core.ports import Files, OpenMode
 
 _COPY_BYTES: Final = MIB
-_NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
 
 
 class DamagedLog(StorageFailed):
@@ -61,7 +61,7 @@ def take_snapshot(
     Raises DataDirError if `target` already exists and is not empty. Raises DamagedLog if the WAL
     lacks a record up to `sequence`. After that or an OSError, the partial snapshot is removed.
     """
-    if files.exists(target) and files.names(target):
+    if files.exists(target) and own_names(files, target):
         raise DataDirError(f"{target} already exists")
     make_directory_durably(files, target)
     try:
@@ -85,14 +85,10 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str, *, keep_old
     be shared. Raises OSError.
     """
     finished = []
-    for name in files.names(parent):
-        path = f"{parent}/{name.removesuffix('/')}"
-        if not name.endswith("/"):
-            continue
-        found = files.names(path)
+    for path, found in snapshot_folders(files, parent):
         if is_unfinished(found):
             remove_snapshot(files, path)
-        elif has_manifest(found) and fnmatchcase(name, f"{like}/"):
+        elif has_manifest(found) and fnmatchcase(path.rpartition("/")[2], like):
             finished.append(path)
     for path in finished[keep if keep_oldest else 0 : max(0, len(finished) - keep)]:
         remove_snapshot(files, path)
@@ -103,7 +99,7 @@ def _add_log(files: Files, source: str, target: str, log: Sequence[WalPart], nee
     for part in log:
         path, copy = [numbered_path(each, LOG_PREFIX, part.use) for each in (source, target)]
         if files.exists(path):
-            _copy(files, path, copy, part.length)
+            copy_file(files, path, copy, part.length)
             for record in WalReader(read_skipping_bad_pages(files, copy)[0], part.use):
                 following += record.sequence == following
     if following < needed.stop:
@@ -119,7 +115,7 @@ def _add_sstable(files: Files, source: str, target: str, entry: SSTableEntry) ->
             finish(write_file(files, path, (reader.read_at(at, _COPY_BYTES) for at in pieces)))
     parity, path = [numbered_path(each, PARITY_PREFIX, entry.number) for each in (source, target)]
     if files.exists(parity) and not _link(files, parity, path):
-        _copy(files, parity, path, None)
+        copy_file(files, parity, path)
 
 
 def _link(files: Files, source: str, target: str) -> bool:
@@ -127,23 +123,7 @@ def _link(files: Files, source: str, target: str) -> bool:
     try:
         files.link(source, target)
     except OSError as error:
-        if error.errno not in _NO_LINKS:
+        if error.errno not in NO_LINK_ERRNOS:
             raise
         return False
     return True
-
-
-def _copy(files: Files, source: str, target: str, length: int | None) -> None:
-    reader = files.open(source, OpenMode.READ)
-    try:
-        writer = files.open(target, OpenMode.CREATE)
-        try:
-            end = reader.size() if length is None else length
-            for offset in range(0, end, _COPY_BYTES):
-                piece = reader.read_at(offset, min(_COPY_BYTES, end - offset))
-                writer.write_at(offset, [piece])
-            writer.sync()
-        finally:
-            writer.close()
-    finally:
-        reader.close()

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.ports import Files
 
 log = logging.getLogger(__name__)
@@ -63,7 +64,7 @@ class JobFiles:
         documents: dict[str, Any] = {}
         if not self._files.exists(self._directory):
             return documents
-        for name in self._files.names(self._directory):
+        for name in own_names(self._files, self._directory):
             path = f"{self._directory}/{name}"
             if name.endswith(_SUFFIX + ".new"):
                 self._files.remove(path)

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 from garage_lite.core import optional
 from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
+from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove_if_unused
 from garage_lite.core.ports import Buffer, OpenMode
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant
@@ -29,14 +30,6 @@ T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
 """A file that a verification leaves, so that the next run reads everything."""
 _OWN_NAMES: Final = (ROOT, ROOT_COPY, DAMAGE_FOUND, PACKS, INDEXES, "metadata", "blocks")
-_IGNORED: Final = (
-    *("lost+found/", "System Volume Information/", "$RECYCLE.BIN/", ".DS_Store", ".Trash"),
-    *(".fseventsd/", ".Spotlight-V100/", ".TemporaryItems/", ".DocumentRevisions-V100/", "._"),
-    *(".VolumeIcon.icns", "desktop.ini", "Thumbs.db", "LOST.DIR/", "@eaDir/", "#recycle/"),
-    f"{ROOT_COPY}{NEW_SUFFIX}",
-)
-"""The beginnings of the names that an empty folder may have: those that operating systems create,
-and an unfinished first root."""
 _SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
 _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
 """A missing directory directly below one of these is probably a disk that is not mounted."""
@@ -162,7 +155,8 @@ class FolderBackend:
 
     def _sizes(self, directory: str) -> list[tuple[str, int]]:
         found = []
-        for name in (f"{directory}/{n}" for n in self._names(directory) if not n.endswith("/")):
+        names = [n for n in self._names(directory) if not (n.endswith("/") or is_foreign(n))]
+        for name in (f"{directory}/{n}" for n in names):
             try:
                 found.append((name, self._files.file_size(self._path(name))))
             except FileNotFoundError:
@@ -185,8 +179,9 @@ class FolderBackend:
     async def remove_empty_directories(self, top: str) -> None:
         def remove() -> None:
             for directory in reversed(self._directories(top)):
-                if self._files.exists(self._path(directory)) and not self._names(directory):
-                    self._files.remove_directory(self._path(directory))
+                path = self._path(directory)
+                if self._files.exists(path) and all(map(is_foreign, self._names(directory))):
+                    remove_if_unused(self._files, path)
 
         await self._call(remove)
 
@@ -254,7 +249,8 @@ class FolderBackend:
         def prepare() -> None:
             if self._files.exists(self._path(PACKS)):
                 raise roots_lost(self.address)
-            if foreign := [name for name in self._names("") if not name.startswith(_IGNORED)]:
+            names = [name for name in self._names("") if name != ROOT_COPY + NEW_SUFFIX]
+            if foreign := [name for name in names if not is_system_entry(name)]:
                 raise BackupFailed(
                     f"{self.address} is not a Garage Lite backup and is not empty (it holds"
                     f" {foreign[0]}). Choose a new or empty folder."

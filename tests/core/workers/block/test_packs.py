@@ -194,6 +194,29 @@ def test_conversion_is_paced_and_continues_after_a_restart():
     run(scenario())
 
 
+@pytest.mark.parametrize("is_removable", [True, False])
+def test_conversion_ends_although_a_nas_has_added_folders(is_removable):
+    async def scenario():
+        node, worker = await unconverted()
+        leaves = [path.rpartition("/")[0] for path in single_files(node)]
+        for directory in ("/data", leaves[0], leaves[1], leaves[2].rpartition("/")[0]):
+            node.disk.make_directory(f"{directory}/@eaDir/thumbnails")
+        remove = node.disk.remove_directory
+
+        def remove_directory(path):
+            if "@eaDir" in path and not is_removable:
+                raise PermissionError(path)
+            remove(path)
+
+        node.disk.remove_directory = remove_directory
+        assert (await finish(worker))[-1].state is WorkerState.DONE
+        assert not node.store.files.has_single_files and node.disk.exists("/data/@eaDir")
+        assert node.disk.exists(leaves[2].rpartition("/")[0]) is not is_removable
+        await check(node, CONTENTS)
+
+    run(scenario())
+
+
 def test_conversion_waits_for_a_final_update_and_for_holds():
     async def scenario():
         node = await filled(packs=False)
