@@ -56,6 +56,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
@@ -123,6 +124,7 @@ class Platform:
     """Returns the local time zone's offset from UTC at the given time, in milliseconds."""
     update_final: asyncio.Event | None = None
     """If this version runs on trial, an event that is set once the old one cannot come back."""
+    file_system_warnings: tuple[FileSystemWarning, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

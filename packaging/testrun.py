@@ -77,6 +77,8 @@ REQUIREMENTS: Final = {
             "mkfs.xfs": "xfsprogs",
             "mkfs.exfat": "exfatprogs",
             "mount.exfat-fuse": "exfat-fuse",
+            "mergerfs": "mergerfs",
+            "ntfs-3g": "ntfs-3g",
         }
     ),
     "browser": Requirements(

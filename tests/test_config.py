@@ -427,9 +427,9 @@ def test_what_a_node_joined_may_be_damaged(tmp_path: Path) -> None:
         joined.chmod(0o600)
         with pytest.raises(ConfigError, match="joined.toml"):
             read(tmp_path, text=text)
-    joined.chmod(0o644)
-    with pytest.raises(ConfigError, match="readable by others"):
-        read(tmp_path, text=text)
+    joined.write_text(f'rpc_secret = "{THREE}"')
+    joined.chmod(0o660)
+    assert read(tmp_path, text=text).rpc_secret == bytes.fromhex(THREE)
 
 
 def test_a_bad_truth_value_in_the_environment() -> None:

@@ -9,8 +9,10 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import Mount, is_removable, model, mounts
 from garage_lite.core.errors import DataDirError
+from garage_lite.core.health.file_systems import Risk, display_name, risk_of
 from garage_lite.core.limits import GIB, MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, read_node_id
 from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
@@ -30,15 +32,12 @@ _PROBE_BYTES: Final = 4 * MIB
 _PROBE_WRITES: Final = 16
 _PROBE_US: Final = 3_000_000
 """Time limit of the write test, which is long enough to identify a slow disk."""
-_UNSUPPORTED_FILE_SYSTEMS: Final = frozenset({"vfat", "exfat"})
-"""These file systems support neither links nor owners, and lose directory entries on power
-failure."""
 _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 
 def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
-    """Return candidate locations, best first: dedicated disks before the system disk, then by free
-    space."""
+    """Return candidate locations, best first: safe file systems, dedicated disks before the system
+    disk, and then by free space."""
     places = []
     for mount in mounts(files):
         if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only or attached_volume(mount.path):
@@ -49,7 +48,15 @@ def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
     if not places:
         places = [describe_location(files, f"{own_directory}/storage")]
     order = {"disk": 0, "usb": 1, "system": 2, "sd": 3}
-    return sorted(places, key=lambda each: (bool(each.problem), order[each.kind], -each.free_bytes))
+    return sorted(
+        places,
+        key=lambda each: (
+            bool(each.problem),
+            bool(each.unsafe_file_system),
+            order[each.kind],
+            -each.free_bytes,
+        ),
+    )
 
 
 def describe_location(files: Files, path: str) -> DataLocation:
@@ -114,20 +121,22 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
     try:
         free, total = files.free_bytes(here), files.total_bytes(here)
         holds = _owner(files, path)
-        if not holds and files.exists(path) and _has_foreign_files(files.names(path)):
+        if not holds and files.exists(path) and _has_other_files(files.names(path)):
             problem = "occupied"
     except (OSError, DataDirError):
         problem = "permission"
-    if mount.file_system in _UNSUPPORTED_FILE_SYSTEMS:
-        problem = "filesystem"
-    elif mount.read_only:
+    if mount.read_only:
         problem = "readonly"
     elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):
         problem, holds = "restoring", ""
     elif not problem and not holds and free < FREE_BYTES_MIN:
         problem = "small"
     name = model(files, mount.device)
-    return DataLocation(path, free, total, kind, name, holds, problem, mount.device)
+    is_unsafe = risk_of(mount.file_system, ()) is Risk.NO_JOURNAL
+    unsafe = display_name(mount.file_system, ()) if is_unsafe else ""
+    return DataLocation(
+        path, free, total, kind, name, holds, problem, mount.device, unsafe_file_system=unsafe
+    )
 
 
 def _owner(files: Files, path: str) -> str:
@@ -138,10 +147,10 @@ def _owner(files: Files, path: str) -> str:
     return "" if node is None else node.hex()
 
 
-def _has_foreign_files(names: list[str]) -> bool:
-    """Return whether any entry was not created by a node. A node's files must not be mixed with
-    others."""
-    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", f"{MOVING}/", "lost+found/", _PROBE_NAME})
+def _has_other_files(names: list[str]) -> bool:
+    """Return whether somebody keeps files here. A node's files must not be mixed with them."""
+    own = {f"{METADATA}/", f"{DATA}/", f"{MOVING}/", _PROBE_NAME}
+    return not all(name in own or is_system_entry(name) for name in names)
 
 
 def _is_below(path: str, directory: str) -> bool:

@@ -29,15 +29,16 @@ from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.offline_jobs import JobRunner
 from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.role import assign_role
-from garage_lite.appliance.settings import SettingsFile
+from garage_lite.appliance.settings import SettingsFile, appliance_flags
 from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
-from garage_lite.config.secret_files import RPC_SECRET_BYTES, GlobalFlags, write_secret
+from garage_lite.config.secret_files import RPC_SECRET_BYTES, write_secret
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.causes import check_directory, explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import (
@@ -61,6 +62,7 @@ from garage_lite.server.main import (
     serving,
     tune_interpreter,
 )
+from garage_lite.server.volumes import protect, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
@@ -107,7 +109,8 @@ def run_appliance(options: ApplianceOptions) -> int:
     """Run until SIGTERM or SIGINT and return the exit status. Errors are printed to stderr."""
     tune_interpreter()
     try:
-        return asyncio.run(_run(options))
+        with explaining(options.directory):
+            return asyncio.run(_run(options))
     except GarageLiteError as error:
         sys.stderr.write(f"Error: {error.message}\n")
         return 1
@@ -118,6 +121,8 @@ async def _run(options: ApplianceOptions) -> int:
     notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     with locked(options.directory):
+        if not appliance_flags().allow_world_readable_secrets:
+            protect(secret_paths(files, options.directory))
         guard = OriginCheck([socket.gethostname()])
         console = Console(files, options.directory, clock, entropy, guard)
         console.progress = WizardProgress(files, options.directory)
@@ -258,8 +263,9 @@ class Appliance:
                     origin_check.set_public_url((await self.settings.addresses()).console)
                 if self.jobs.uses_files:
                     return
-                await asyncio.to_thread(self._check_disk)
-                config = load(self._config_path, GlobalFlags())
+                with explaining():
+                    await asyncio.to_thread(self._check_disk)
+                    config = load(self._config_path, appliance_flags())
                 origin_check.set_public_url(config.console.public_url)
                 try:
                     await self._start(config)
@@ -283,6 +289,7 @@ class Appliance:
             return  # `load` reports the syntax error
         if not self._holds_node(directory):
             self._awaited_directory = directory
+            check_directory(directory)
             raise DataDirError(
                 f"{directory} is empty: its disk is not connected or not mounted."
                 " Connect it, then try again"
@@ -351,7 +358,8 @@ class Appliance:
             if self.restorer.progress is not None:
                 raise Unavailable("A backup is being restored on this machine.")
             await asyncio.to_thread(self.restorer.discard)
-            config = await self._configure(plan)
+            with explaining(plan.path):
+                config = await self._configure(plan)
             node = await self._start(config)
             try:
                 if not plan.existing_node:  # A node that resumes keeps its own limit.
@@ -375,7 +383,7 @@ class Appliance:
         secret_file = f"{metadata_dir}/rpc_secret"
         if plan.join or plan.kit is not None:
             with locked(metadata_dir):
-                config = load(draft, GlobalFlags())
+                config = load(draft, appliance_flags())
                 # The secret already exists if an earlier attempt got this far.
                 if config.rpc_secret is None and plan.kit is not None:
                     await asyncio.to_thread(restore_node, config, plan.kit, self._files)
@@ -383,7 +391,7 @@ class Appliance:
                     await self._join(config, decode(plan.join))
         elif not self._is_joined(plan) and not self._files.exists(secret_file):
             write_secret(secret_file, self._entropy.token(RPC_SECRET_BYTES).hex())
-        return load(draft, GlobalFlags())
+        return load(draft, appliance_flags())
 
     def _write_config(self, plan: SetupPlan, name: str) -> None:
         text = garage_toml(plan, self._options, self._is_joined(plan))
@@ -418,10 +426,11 @@ class Appliance:
         """Start the node and its listeners. Raises GarageLiteError or OSError."""
         stop = contextlib.AsyncExitStack()
         try:
-            stop.enter_context(locked(config.metadata_dir))
-            node = await stop.enter_async_context(
-                serving(config, self._console_listeners, self._notifier)
-            )
+            with explaining(config.metadata_dir):
+                stop.enter_context(locked(config.metadata_dir))
+                node = await stop.enter_async_context(
+                    serving(config, self._console_listeners, self._notifier)
+                )
             directories = (config.metadata_dir, *(each.path for each in config.data_dir))
             devices = {d: await asyncio.to_thread(self._files.device, d) for d in directories}
         except BaseException:

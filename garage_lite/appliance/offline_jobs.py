@@ -14,9 +14,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.appliance.settings import SettingsFile
+from garage_lite.appliance.settings import SettingsFile, appliance_flags
 from garage_lite.config import Config, load
-from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import Conflict, DataDirError
@@ -126,7 +125,7 @@ class JobRunner:
     def _config(self) -> Config:
         """Load the configuration. Raises DataDirError if a disk is missing, because a repair would
         take its files for lost."""
-        config = load(self._settings.path, GlobalFlags())
+        config = load(self._settings.path, appliance_flags())
         markers = (f"{each.path}/{MARKER_NAME}" for each in config.data_dir)
         for path in (f"{config.metadata_dir}/{METALOG}", *markers):
             if not self._host.files.exists(path):

@@ -16,9 +16,16 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.system import environment
 from garage_lite.web.console.state.machine import Addresses
 
 _BYTES_MAX: Final = 64 * KIB
+
+
+def appliance_flags() -> GlobalFlags:
+    """Return the one variable of the environment that applies to an appliance's configuration."""
+    allow = GlobalFlags().with_environment(environment()).allow_world_readable_secrets
+    return GlobalFlags(allow_world_readable_secrets=allow)
 
 
 class SettingsFile:
@@ -49,7 +56,7 @@ class SettingsFile:
 
     def _with_data_directory(self, text: str, path: str) -> str:
         """Add the directory for blocks below `path`. Each disk's share follows its size."""
-        config, added = load(self.path, GlobalFlags()), f"{path}/{DATA}"
+        config, added = load(self.path, appliance_flags()), f"{path}/{DATA}"
         if any(each.path == added for each in config.data_dir):
             return text
         own = {self._marked_by(each.path) for each in config.data_dir} - {""}
@@ -88,7 +95,7 @@ class SettingsFile:
         draft = f"{self.path}.draft"
         replace_whole(self._files, directory, f"{name}.draft", text.encode())
         try:
-            load(draft, GlobalFlags())
+            load(draft, appliance_flags())
         finally:
             self._files.remove(draft)
         replace_whole(self._files, directory, name, text.encode())

@@ -198,6 +198,8 @@ class Config:
     https: HttpsConfig = HttpsConfig()
     consul_discovery: ConsulConfig | None = None
     kubernetes_discovery: KubernetesConfig | None = None
+    tls_keys_of_any_mode: bool = False
+    """Whether the keys come from MinIO's certificate directory, where any mode is accepted."""
     source: str | None = None
     """The file that the configuration was read from. None for the built-in default."""
     warnings: tuple[str, ...] = ()
@@ -273,13 +275,13 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     for name, kind in _OPTIONAL_SECTIONS.items():
         if name in table:
             values[name] = kind(**_parse(table, name, where))
-    admin = _parse(table, "admin", where)
+    admin, own = _parse(table, "admin", where), values["metadata_dir"]
     for name in ("admin_token", "metrics_token"):
-        admin[name] = choose_secret(admin, name, f"admin.{name}", flags, allow, where)
+        admin[name] = choose_secret(admin, name, f"admin.{name}", flags, allow, where, own)
     values["admin"] = AdminConfig(**{k: v for k, v in admin.items() if not k.endswith("_file")})
-    secret = choose_secret(values, "rpc_secret", "rpc_secret", flags, allow, where)
+    secret = choose_secret(values, "rpc_secret", "rpc_secret", flags, allow, where, own)
     if secret is None:
-        joined = read_joined(values["metadata_dir"], allow)
+        joined = read_joined(own)
         secret = joined.get("rpc_secret")
         values = joined | values
     values["rpc_secret"] = None if secret is None else parse_rpc_secret(secret)
@@ -328,7 +330,7 @@ def embedded(environ: Mapping[str, str], flags: GlobalFlags, entropy: Entropy | 
     config = from_table(embedded_table(directory), None, flags)
     if not own:
         return config
-    text = read_secret(secret_file, config.allow_world_readable_secrets)
+    text = read_secret(secret_file, allow_world_readable=True)  # The node restores its mode.
     return replace(config, rpc_secret=parse_rpc_secret(text))
 
 

@@ -24,13 +24,13 @@ def joined_path(metadata_dir: str) -> str:
     return os.path.join(metadata_dir, JOINED_NAME)
 
 
-def read_joined(metadata_dir: str, allow_world_readable: bool) -> dict[str, Any]:
+def read_joined(metadata_dir: str) -> dict[str, Any]:
     """Return the saved settings, or an empty dict if the node never joined a cluster. Raises
     ConfigError."""
     path = joined_path(metadata_dir)
     if not os.path.exists(path):
         return {}
-    text = read_secret(path, allow_world_readable)
+    text = read_secret(path, allow_world_readable=True)  # The node restores its mode at startup.
     try:
         table = parse_config(text.encode())
     except TextError as error:

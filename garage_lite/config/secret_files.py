@@ -9,17 +9,27 @@ from __future__ import annotations
 import codecs
 import contextlib
 import os
+import stat
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_flag
+from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import wait_for_lock
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.text.normalize import BOM, TextError, decode_text, unquote
 
 RPC_SECRET_BYTES: Final = 32
 _SECRET_FILE_BYTES_MAX: Final = 64 * 1024
+OWN_SECRET_NAMES: Final = frozenset(
+    {"rpc_secret", "admin_token", "metrics_token", "admin.admin_token", "admin.metrics_token"}
+    | {f"{section}.tls_key" for section in ("s3_api", "k2v_api", "s3_web", "admin", "console")}
+    | {"consul_discovery.client_key"}
+)
+"""The files that the wizard or a restore writes into `metadata_dir`, and that a setting names."""
 
 
 @dataclass(frozen=True)
@@ -88,7 +98,13 @@ def parse_rpc_secret(text: str) -> bytes:
 
 
 def choose_secret(
-    values: Mapping[str, Any], name: str, shown: str, flags: GlobalFlags, allow: bool, where: str
+    values: Mapping[str, Any],
+    name: str,
+    shown: str,
+    flags: GlobalFlags,
+    allow: bool,
+    where: str,
+    metadata_dir: str | None = None,
 ) -> str | None:
     """Return a secret from the flags (including the environment), or else from the configuration.
 
@@ -102,10 +118,54 @@ def choose_secret(
         if value is not None and file is not None:
             raise ConfigError(f"{level}: only one of {shown} and {shown}_file can be set")
         if file is not None:
-            return read_secret(file, allow, keep_bom=name.endswith("_token"))
+            is_own = metadata_dir is not None and is_own_secret(file, metadata_dir)
+            return read_secret(file, allow or is_own, keep_bom=name.endswith("_token"))
         if value is not None:
             return str(value)
     return None
+
+
+def is_own_secret(path: str, metadata_dir: str) -> bool:
+    """Return whether a file is one of the node's own, whose mode it restores when it starts."""
+    directory, name = os.path.split(os.path.abspath(path))
+    return directory == metadata_dir and name in OWN_SECRET_NAMES
+
+
+def require_private(path: str, status: os.stat_result) -> None:
+    """Raise ConfigError if other users have access to a secret file that the operator supplied."""
+    if status.st_mode & 0o077:
+        is_owner = os.geteuid() in (0, status.st_uid)
+        raise ConfigError(
+            f"the secret file {path} is readable by others (mode 0{status.st_mode & 0o7777:o},"
+            f" expected 0600): {'' if is_owner else f'give it to user {os.geteuid()} and '}run"
+            " chmod 600 on it. If its mode can't be changed or does not last, set"
+            " GARAGE_ALLOW_WORLD_READABLE_SECRETS=true in the environment, or"
+            " allow_world_readable_secrets = true in the configuration"
+        )
+
+
+def make_private(path: str) -> bool | None:
+    """Take away the access of the group and of others to a file or directory.
+
+    Return whether that worked, or None if there is nothing to do. The target of a link is left as
+    it is, because the node creates no links.
+    """
+    try:
+        status = os.lstat(path)
+        if stat.S_ISLNK(status.st_mode) or not status.st_mode & 0o077:
+            return None
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        try:
+            kept = 0o7700 if stat.S_ISDIR(status.st_mode) else 0o600
+            os.fchmod(descriptor, status.st_mode & kept)
+            # ntfs-3g and exfat-fuse report success and change nothing.
+            return not os.fstat(descriptor).st_mode & 0o077
+        finally:
+            os.close(descriptor)
+    except FileNotFoundError:
+        return None
+    except OSError:
+        return False
 
 
 def read_secret(path: str, allow_world_readable: bool, *, keep_bom: bool = False) -> str:
@@ -117,12 +177,8 @@ def read_secret(path: str, allow_world_readable: bool, *, keep_bom: bool = False
     """
     try:
         with open(path, "rb") as file:
-            mode = os.fstat(file.fileno()).st_mode & 0o7777
-            if mode & 0o077 and not allow_world_readable:
-                raise ConfigError(
-                    f"the secret file {path} is readable by others (mode 0{mode:o}, expected"
-                    " 0600): run chmod 600 on it, or set allow_world_readable_secrets = true"
-                )
+            if not allow_world_readable:
+                require_private(path, os.fstat(file.fileno()))
             content = file.read(_SECRET_FILE_BYTES_MAX)
         bom = BOM if keep_bom and content.startswith(codecs.BOM_UTF8) else ""
         return bom + decode_text(content).rstrip()
@@ -135,21 +191,40 @@ def read_secret(path: str, allow_world_readable: bool, *, keep_bom: bool = False
 def write_secret(path: str, text: str) -> None:
     """Create a file with mode 0600 atomically. If another process creates it first, keep that
     file."""
-    temporary = f"{path}.{os.getpid()}.new"
+    directory, temporary = os.path.dirname(path), f"{path}.{os.getpid()}.new"
     try:
-        os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with open(descriptor, "w", encoding="utf-8") as file:
-            file.write(text + "\n")
-            file.flush()
-            os.fsync(descriptor)
-        with contextlib.suppress(FileExistsError):
-            os.link(temporary, path)
-        os.unlink(temporary)
-        directory = os.open(os.path.dirname(path), os.O_RDONLY)
+        os.makedirs(directory, mode=0o700, exist_ok=True)
         try:
-            os.fsync(directory)
+            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+            with open(descriptor, "w", encoding="utf-8") as file:
+                file.write(text + "\n")
+                file.flush()
+                os.fsync(descriptor)
+            _name_unless_taken(temporary, path)
+        except OSError as error:
+            error.filename = path
+            raise
         finally:
-            os.close(directory)
+            with contextlib.suppress(OSError):  # It was renamed, or never created.
+                os.unlink(temporary)
+        LocalFiles().sync_directory(directory)
     except OSError as error:
         raise ConfigError(f"can't write the secret file {path}: {error.strerror}") from error
+
+
+def _name_unless_taken(temporary: str, path: str) -> None:
+    try:
+        os.link(temporary, path)
+    except FileExistsError:
+        pass
+    except OSError as error:
+        if error.errno not in NO_LINK_ERRNOS:
+            raise
+        # A rename would replace the file of another process, so they take turns.
+        directory = os.open(os.path.dirname(path), os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            wait_for_lock(directory)
+            if not os.path.lexists(path):
+                os.rename(temporary, path)
+        finally:
+            os.close(directory)

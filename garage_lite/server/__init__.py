@@ -12,6 +12,7 @@ node_admins       asks the nodes whether their own administrator can log in
 mirror_doubt      tells the mirrors whether the cluster may have lost objects
 default_bucket    creates the default access key and bucket
 first_start       gives a node in a volume its role and the key of MINIO_ROOT_USER
+volumes           checks the directories, the modes of secrets and the file systems at startup
 authorities       loads the certificate authorities on first use
 doctor            checks and repairs the files of a stopped node
 discovery         peer discovery through Consul or Kubernetes

@@ -39,7 +39,7 @@ from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.takeover import is_alone
 from garage_lite.core.lsm.manifest import FORMAT, Range
 from garage_lite.core.model.rowkeys import Table, local_row
-from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
+from garage_lite.core.net.rpc.identity import SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.keyring.doctor import lost_records
@@ -59,6 +59,7 @@ from garage_lite.core.table.lost_ranges import describe_range, touches
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.plurals import format_count
 from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
+from garage_lite.server.volumes import SECRET_FILES
 
 CLUSTER_KEY_CHECK: Final = "cluster key"
 MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node state", "clock"})
@@ -208,8 +209,8 @@ def _check_cluster_keys(
     keys, problem = load_cluster_keys(files, paths)
     if problem:
         findings.damage(CLUSTER_KEY_CHECK, paths[0], problem)
-    elif paths[0] != default and files.exists(paths[0]) and files.file_mode(paths[0]) & 0o077:
-        findings.damage("secret", paths[0], "other users can read it: chmod 600")
+    elif paths[0] != default:
+        _note_mode(files, paths[0], findings)
     try:
         missing = [each.id for each in stored_records(found) if each.used and each.id not in keys]
     except StorageFailed:  # `check_rows` reports it
@@ -229,15 +230,14 @@ def _check_cluster_keys(
 
 
 def _check_modes(offline_node: OfflineNode, findings: Findings) -> None:
-    directory = offline_node.metadata_dir
-    for name in offline_node.files.names(directory):
-        path = f"{directory}/{name}"
-        if not name.endswith("/") and name != PUBLIC_NAME and name != "lock":
-            mode = offline_node.files.file_mode(path)
-            if mode & 0o077:
-                findings.damage(
-                    "secret", path, f"other users can read it (mode {mode:o}): chmod 600"
-                )
+    for name in SECRET_FILES:
+        _note_mode(offline_node.files, f"{offline_node.metadata_dir}/{name}", findings)
+
+
+def _note_mode(files: Files, path: str, findings: Findings) -> None:
+    if files.exists(path) and (mode := files.file_mode(path)) & 0o077:
+        text = f"other users can read it (mode {mode:o}); a start makes it private where possible"
+        findings.note("secret", path, text)
 
 
 def _check_contents(

@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.config import Config
+from garage_lite.config.secret_files import is_own_secret
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -288,7 +289,9 @@ async def _certificates(
                 Certificate,
                 section.tls_certificate,
                 section.tls_key,
-                allow_world_readable=config.allow_world_readable_secrets,
+                allow_world_readable=config.allow_world_readable_secrets
+                or config.tls_keys_of_any_mode
+                or is_own_secret(section.tls_key, config.metadata_dir),
             )
     wake = asyncio.Event()
 

@@ -23,6 +23,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
+from garage_lite.core.disk.fs.causes import check_directory, explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
@@ -44,6 +45,7 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
+from garage_lite.server.volumes import check_directories, warn_of_file_systems
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -102,7 +104,8 @@ def run_server(
         ensure_defaults, bucket_name=default_bucket, access_key=default_access_key, set_up=set_up
     )
     try:
-        return asyncio.run(_serve(config, single_node, defaults, on_ready))
+        with explaining(config.metadata_dir):
+            return asyncio.run(_serve(config, single_node, defaults, on_ready))
     except GarageLiteError as error:
         sys.stderr.write(f"Error: {startup_error_message(error)}\n")
         return 1
@@ -142,6 +145,7 @@ async def _serve(
     stopping = install_signal_handlers()
     notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    check_directory(config.metadata_dir)
     with locked(config.metadata_dir):
         guard = OriginCheck([socket.gethostname()], config.console.public_url)
         console = Console(files, config.metadata_dir, clock, entropy, guard)
@@ -222,12 +226,16 @@ async def serving(
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     settings, discovery = mesh_settings(config), _discovery(config)
+    await asyncio.to_thread(check_directories, files, config)
+    warnings = await asyncio.to_thread(warn_of_file_systems, files, config)
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
     endpoints = Endpoints()
     mesh = Mesh(settings, key, endpoints, clock, entropy, partial(stable_hosts, files))
     clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
     cluster = _checked_cluster(mesh, endpoints, clocks)
-    platform = Platform(files, clock, entropy, pause, cluster, clocks.shared_us)
+    platform = Platform(
+        files, clock, entropy, pause, cluster, clocks.shared_us, file_system_warnings=warnings
+    )
     async with (
         watching_trial() as update_final,
         running_node(config, key, replace(platform, update_final=update_final)) as node,

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, copy_file, read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
@@ -88,11 +88,17 @@ class Installation:
         self.files.sync_directory(self.directory)
 
     def _link(self, source: str, target: str) -> None:
-        """Hard-link `source` to `target`, replacing `target` if it exists."""
+        """Hard-link or else copy `source` to `target`, replacing `target` if it exists."""
         temporary = f"{target}.part"
         if self.files.exists(temporary):
             self.files.remove(temporary)
-        self.files.link(source, temporary)
+        try:
+            self.files.link(source, temporary)
+        except OSError as error:
+            if error.errno not in NO_LINK_ERRNOS:
+                raise
+            copy_file(self.files, source, temporary)
+            self._make_executable(temporary)
         self.files.rename(temporary, target)
         # rename(2) keeps both names if they already refer to the same file
         if self.files.exists(temporary):

@@ -55,7 +55,8 @@ def test_the_best_comes_first_and_the_unfit_last(files: SimFiles) -> None:
     disk, card, stick = suggest_locations(files, "/var/lib/garage-lite")
     assert (disk.path, disk.kind, disk.model) == ("/mnt/big disk/garage-lite", "disk", "Samsung T7")
     assert (card.path, card.kind) == ("/var/lib/garage-lite/storage", "sd")
-    assert (stick.kind, stick.problem) == ("usb", "filesystem")
+    assert (stick.kind, stick.problem, stick.unsafe_file_system) == ("usb", "", "exFAT")
+    assert not disk.unsafe_file_system
 
 
 def test_a_folder_is_tried_and_left_empty(files: SimFiles) -> None:
@@ -84,10 +85,9 @@ def test_folders_that_are_refused(files: SimFiles) -> None:
     replace_whole(files, "/mnt/big disk/photos", "cat.jpeg", b"x")
     assert describe_location(files, "/mnt/big disk/photos").problem == "occupied"
     assert describe_location(files, "/media/old/data").problem == "readonly"
-    assert (
-        probe_location(files, "/media/stick/data", SimEntropy(), SystemClock()).problem
-        == "filesystem"
-    )
+    for name in ("@eaDir", "$RECYCLE.BIN", "System Volume Information"):
+        files.make_directory(f"/media/stick/data/{name}")
+    assert not probe_location(files, "/media/stick/data", SimEntropy(), SystemClock()).problem
     files.capacity = FREE_BYTES_MIN // 2
     assert describe_location(files, "/mnt/big disk/mine").problem == "small"
 

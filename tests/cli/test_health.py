@@ -161,6 +161,17 @@ def test_notices_and_zone_warnings_are_not_nothing(node: FakeNode, cli: Cli) -> 
         assert code == 1 and expected in out
 
 
+def test_an_unsafe_file_system_is_named_but_is_no_trouble(node: FakeNode, cli: Cli) -> None:
+    warning = {"name": "attic", "paths": ["/usb/meta"], "fileSystem": "exFAT", "risk": "no_journal"}
+    warnings = [warning, warning | {"risk": "of a newer release"}]
+    node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
+    found = {"troubles": [], "notices": [], "fileSystemWarnings": warnings}
+    node.answers["ListClusterTroubles"] = found
+    code, out, err = cli("troubles")
+    assert (code, out) == (0, "Nothing is wrong.\n") and err.count("\n") == 1
+    assert err.startswith("Warning: attic: The file system of /usb/meta is exFAT")
+
+
 def test_assigning_another_spelling_of_a_zone_works_and_warns(node: FakeNode, cli: Cli) -> None:
     role = {"id": "ab" * 32, "zone": "Lyon", "capacity": 10**9, "tags": []}
     node.answers["GetClusterLayout"] = {"roles": [role], "stagedRoleChanges": []}

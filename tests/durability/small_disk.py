@@ -14,6 +14,10 @@ from tests.clients.conftest import need
 from tests.durability.power import own_mounts
 
 PAGE = 4096
+_FUSE_DISKS = {
+    "exFAT": (["mkfs.exfat"], ["mount.exfat-fuse"]),
+    "NTFS": (["mkntfs", "-qFf"], ["ntfs-3g", "-o", "windows_names"]),
+}
 
 
 @contextlib.contextmanager
@@ -45,23 +49,23 @@ def fill_up(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def exfat_disk(file: Path, directory: Path, mib: int) -> Iterator[None]:
-    """Mount an exFAT disk, which has no holes. Skip the test if mounting is not permitted."""
+def fuse_disk(file: Path, directory: Path, mib: int, kind: str = "exFAT") -> Iterator[None]:
+    """Mount an exFAT or NTFS disk, which has no holes and no modes."""
+    make, mount = _FUSE_DISKS[kind]
     if os.geteuid() != 0 or not os.path.exists("/dev/fuse"):
-        pytest.skip("exFAT can be mounted only by root, with FUSE")
-    need("mkfs.exfat", "mount.exfat-fuse")
+        pytest.skip(f"{kind} can be mounted only by root, with FUSE")
+    need(make[0], mount[0])
     directory.mkdir()
     with file.open("wb") as content:
         content.truncate(mib << 20)
-    subprocess.run(["mkfs.exfat", file], check=True, capture_output=True)
+    subprocess.run([*make, file], check=True, capture_output=True)
     with own_mounts(), contextlib.ExitStack() as stack:
         attached = subprocess.run(["losetup", "-f", "--show", file], capture_output=True, text=True)
         if attached.returncode:
             pytest.skip("this machine has no loop devices")
         device = attached.stdout.strip()
         stack.callback(subprocess.run, ["losetup", "-d", device], check=True)
-        mount = ["mount.exfat-fuse", device, directory]
-        if subprocess.run(mount, capture_output=True).returncode:
+        if subprocess.run([*mount, device, directory], capture_output=True).returncode:
             pytest.skip("this machine mounts no FUSE file systems")
         stack.callback(subprocess.run, ["umount", directory], check=True)
         yield

@@ -17,7 +17,7 @@ from tests.clients.conftest import need
 from tests.durability.crashes import connect, start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
-from tests.durability.small_disk import exfat_disk, fill_up, free_bytes, small_disk
+from tests.durability.small_disk import fill_up, free_bytes, fuse_disk, small_disk
 from tests.process import NodeProcess
 from tests.release.nodes import program
 from tests.release.released_code import extract_release
@@ -56,7 +56,7 @@ def node_on(kind, tmp_path):
             stack.enter_context(disk(tmp_path / "disk.img", root, DISK_MIB))
         else:
             root.mkdir()
-            stack.enter_context(exfat_disk(tmp_path / "disk.img", root / "data", DISK_MIB))
+            stack.enter_context(fuse_disk(tmp_path / "disk.img", root / "data", DISK_MIB))
         node = NodeProcess(root)
         node.log = tmp_path / "log"
         stack.callback(node.kill)

@@ -36,8 +36,10 @@ from garage_lite.server.doctor import (
     OfflineNode,
     examine_node,
 )
+from garage_lite.server.volumes import file_system_warnings
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
+from garage_lite.web.admin.handlers.durability import file_system_text
 
 EXIT_OK: Final = 0
 EXIT_DAMAGED: Final = 1
@@ -78,6 +80,8 @@ def doctor(context: Context) -> int:
         sys.stdout.flush()
         print_error(error.message if isinstance(error, GarageLiteError) else str(error))
         return EXIT_COULD_NOT_RUN
+    for warning in _file_system_warnings(offline_node):
+        print(f"Warning: {file_system_text(warning)}", file=sys.stderr)
     _print(result, context.values["repair"], offline_node.verify)
     return EXIT_OK if result.findings.sound else EXIT_DAMAGED
 
@@ -104,6 +108,11 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
         progress=line.show,
         key_paths=key_paths,
     )
+
+
+def _file_system_warnings(node: OfflineNode) -> list[dict[str, object]]:
+    paths = [node.metadata_dir, *(each.path for each in node.data_dirs if not each.read_only)]
+    return [warning.as_json() for warning in file_system_warnings(node.files, paths)]
 
 
 def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
@@ -210,6 +219,7 @@ def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) ->
         "sound": findings.sound,
         "behind": findings.is_behind,
         "facts": result.facts,
+        "fileSystemWarnings": _file_system_warnings(offline_node),
         "counts": [
             {"check": check, "gravity": severity, "count": count}
             for (check, severity), count in sorted(findings.counts.items())

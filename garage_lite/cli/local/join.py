@@ -11,12 +11,14 @@ from garage_lite.appliance.join import join_cluster
 from garage_lite.cli.shell.context import Context
 from garage_lite.config import find_config_file
 from garage_lite.config.volume import prepare_volume
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.system import SystemEntropy
 
 
+@explaining()
 def join(context: Context) -> None:
     """Join the cluster. The result is durable on return. Raises GarageLiteError with a user-facing
     message."""

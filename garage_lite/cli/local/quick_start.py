@@ -21,6 +21,7 @@ from garage_lite.config import (
     from_table,
 )
 from garage_lite.config.secret_files import read_secret, write_secret
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.net.rpc.sockets import listening_socket
 from garage_lite.system import SystemEntropy
@@ -33,6 +34,7 @@ BUCKET: Final = "first-bucket"
 _REMEDY: Final = "Remove that file and run this command again to get a new key. The data is kept."
 
 
+@explaining()
 def quick_start(context: Context) -> int:
     """Run a node with the built-in configuration until it is stopped.
 

@@ -7,6 +7,7 @@ import sys
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, embedded, find_config_file
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import GarageLiteError, StartupError
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
@@ -15,6 +16,7 @@ from garage_lite.core.wire.address import TcpAddress
 from garage_lite.system import SystemEntropy
 
 
+@explaining()
 def server(context: Context) -> int:
     """Run the node until it is stopped. Without a configuration file, run a single node with
     defaults."""

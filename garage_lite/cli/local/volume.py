@@ -94,7 +94,7 @@ def _with_listeners(config: Config, s3: dict[str, Any], console: dict[str, Any])
         admin = replace(admin, api_bind_addr=TcpAddress(own.host, own.port + 1))
         log.warning("S3 has the console's port, so the console is on %s", admin.api_bind_addr)
     if "tls_key" in s3:  # MinIO accepts a key of any mode
-        config = replace(config, allow_world_readable_secrets=True)
+        config = replace(config, tls_keys_of_any_mode=True)
     return replace(config, s3_api=s3_api, admin=admin)
 
 

@@ -4,6 +4,7 @@ remedies.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Container
 from typing import Any
 
@@ -11,9 +12,10 @@ from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.text.normalize import printable
-from garage_lite.web.admin.handlers.durability import zone_warning_text
+from garage_lite.web.admin.handlers.durability import file_system_text, zone_warning_text
 from garage_lite.web.admin.handlers.event_messages import notice_text, objects_text, sentence_of
 from garage_lite.web.i18n import translate
 
@@ -34,6 +36,7 @@ async def troubles(context: Context, api: Api) -> int:
     """Print the current problems with their remedies, and the notices. The exit code is 1 if there
     are any."""
     found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
+    print_file_system_warnings(found)
     remarks = _remarks(found)
     if "notices" not in found:  # the node runs a release that reports none
         remarks += await _remarks_from_status(api, health)
@@ -54,6 +57,14 @@ async def troubles(context: Context, api: Api) -> int:
     ]
     print("\n\n".join([*paragraphs, *remarks]))
     return 1
+
+
+def print_file_system_warnings(found: dict[str, Any]) -> None:
+    """Print them to stderr. They are no problems, and scripts read the output and the exit code."""
+    sys.stdout.flush()
+    for each in found.get("fileSystemWarnings", ()):
+        if each["risk"] in {risk.value for risk in Risk}:
+            print(printable(f"Warning: {each['name']}: {file_system_text(each)}"), file=sys.stderr)
 
 
 async def _remarks_from_status(api: Api, health: dict[str, Any]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from garage_lite.cli.remote.health import summary_lines
+from garage_lite.cli.remote.health import print_file_system_warnings, summary_lines
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
@@ -65,6 +65,7 @@ async def status(context: Context, api: Api) -> None:
         # on stderr: common in new clusters, where scripts count the lines with ids
         if node.get("catchingUp"):
             print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
+    print_file_system_warnings(troubles)
     _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):

@@ -1,10 +1,11 @@
 """Health monitoring logic, which turns a node's observations into conditions, events and remedies.
 It does no I/O.
 
-    conditions  derives the current conditions from observations
-    events      records the start and end of each condition once
-    losses      the losses that the owner has yet to accept
-    notices     states that raise no alert, such as a node that is still copying
-    backups     the record of a node's backups, and when one is due or overdue
-    remedies    the actions that are offered for each condition
+    conditions    derives the current conditions from observations
+    events        records the start and end of each condition once
+    losses        the losses that the owner has yet to accept
+    notices       states that raise no alert, such as a node that is still copying
+    file_systems  the file systems on which a power cut can lose acknowledged writes
+    backups       the record of a node's backups, and when one is due or overdue
+    remedies      the actions that are offered for each condition
 """

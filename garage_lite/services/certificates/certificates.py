@@ -57,7 +57,7 @@ class CertificateStore:
 
     def _read(self, file_name: str) -> Certificate:
         path = str(self._directory / file_name)
-        return Certificate(path, path)
+        return Certificate(path, path, allow_world_readable=True)  # Its mode is set at startup.
 
     def record(self, name: str) -> CertificateRecord:
         return self.records.get(name) or CertificateRecord()

@@ -14,6 +14,7 @@ import unicodedata
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from garage_lite.core.disk.fs.files import NO_DIRECTORY_SYNC_ERRNOS
 from garage_lite.services.export.paths import Component, KeyPath
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -45,7 +46,7 @@ def sync_directory(descriptor: int) -> None:
     try:
         os.fsync(descriptor)
     except OSError as error:
-        if error.errno != errno.EINVAL:  # Some network file systems cannot sync a directory.
+        if error.errno not in NO_DIRECTORY_SYNC_ERRNOS:
             raise
 
 
@@ -129,6 +130,8 @@ class Tree:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
         try:
             os.close(os.open(name.encode(), flags, 0o600, dir_fd=self._scratch))
+        except FileExistsError:  # other software has created a file of this name
+            return True
         except OSError as error:
             if error.errno in _REFUSED:
                 return False

@@ -91,7 +91,9 @@ class Certificate:
             if mode & 0o077 and not self._allow_world_readable:
                 raise ConfigError(
                     f"the secret file {key} is readable by others (mode 0{mode:o}, expected"
-                    " 0600): chmod it, or set allow_world_readable_secrets = true"
+                    " 0600): give it to the node's user and run chmod 600 on it. If its mode can't"
+                    " be changed or does not last, set GARAGE_ALLOW_WORLD_READABLE_SECRETS=true in"
+                    " the environment, or allow_world_readable_secrets = true in the configuration"
                 )
             context.load_cert_chain(certificate, key, password=_no_password)
         except ssl.SSLError as error:

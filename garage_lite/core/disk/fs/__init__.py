@@ -3,6 +3,8 @@ node's storage formats.
 
     files          the production implementation of the `Files` port
     atomic         atomic replacement of small files, durable creation of directories
+    foreign        entries that other software creates in the node's directories
+    causes         why a path can't be used, for the errors at a node's start
     lock           locks on a metadata directory and an export folder
     bad_sectors    reading files that have unreadable pages
     mounts         mounted file systems and their disks

@@ -12,16 +12,20 @@ import mmap
 import os
 import stat
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from garage_lite.core import optional
+from garage_lite.core.disk.fs.foreign import is_foreign
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, OpenMode, VolumeState
 
 PAGE_BYTES: Final = 4 * KIB
+NO_DIRECTORY_SYNC_ERRNOS: Final = frozenset({errno.EINVAL, errno.EOPNOTSUPP, errno.ENOSYS})
 _BUFFERS_MAX: Final = 512
 """Maximum number of buffers passed to one pwritev call. The kernel accepts 1024."""
 _JOURNAL_BUFFER_BYTES: Final = MIB
+_JOURNAL_FLAGS: Final = os.O_RDWR | os.O_DSYNC | os.O_CLOEXEC
 _BTRFS_MAGIC: Final = 0x9123683E
 
 _FLAGS: Final = {
@@ -88,7 +92,15 @@ class LocalFile:
         if offset >= end:
             return memoryview(b"")
         start = offset - offset % mmap.ALLOCATIONGRANULARITY
-        pages = mmap.mmap(self._descriptor, end - start, prot=mmap.PROT_READ, offset=start)
+        mapped = partial(
+            mmap.mmap, self._descriptor, end - start, prot=mmap.PROT_READ, offset=start
+        )
+        try:
+            pages = mapped()
+        except OSError as error:
+            if error.errno != errno.ENODEV:
+                raise
+            pages = mapped(flags=mmap.MAP_PRIVATE)  # FUSE without a page cache, such as mergerfs
         return memoryview(pages)[offset - start :]
 
     def close(self) -> None:
@@ -138,8 +150,15 @@ class JournalFile(LocalFile):
                 _write_all(self._descriptor, offset, [pages])
 
     def _disable_direct(self) -> None:
-        flags = fcntl.fcntl(self._descriptor, fcntl.F_GETFL)
-        fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~optional.O_DIRECT)
+        """Open the file again, because a FUSE driver does not learn of changed flags."""
+        try:
+            other = os.open(f"/proc/self/fd/{self._descriptor}", _JOURNAL_FLAGS)
+        except FileNotFoundError:  # /proc is not mounted
+            flags = fcntl.fcntl(self._descriptor, fcntl.F_GETFL)
+            fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~optional.O_DIRECT)
+        else:
+            os.dup2(other, self._descriptor, inheritable=False)
+            os.close(other)
         self._direct = False
 
     def close(self) -> None:
@@ -148,7 +167,7 @@ class JournalFile(LocalFile):
 
 
 def _open_journal(path: str) -> JournalFile:
-    flags = os.O_RDWR | os.O_DSYNC | os.O_CLOEXEC
+    flags = _JOURNAL_FLAGS
     try:
         return JournalFile(os.open(path, flags | optional.O_DIRECT), bool(optional.O_DIRECT))
     except OSError as error:
@@ -157,13 +176,53 @@ def _open_journal(path: str) -> JournalFile:
     return JournalFile(os.open(path, flags), direct=False)
 
 
+def _is_directory(entry: os.DirEntry[str]) -> bool:
+    try:
+        return entry.is_dir()
+    except OSError:  # It may be a link into a folder that this user may not read.
+        if not is_foreign(entry.name):
+            raise
+        return False
+
+
+def _sync_directory(path: str) -> bool:
+    """Return False if the file system has no such operation. The node warns of that at startup."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in NO_DIRECTORY_SYNC_ERRNOS:
+            raise
+        return False
+    finally:
+        os.close(descriptor)
+    return True
+
+
+def can_sync_directory(path: str) -> bool:
+    """Return False only if the file system is known to lack the operation."""
+    try:
+        return _sync_directory(path)
+    except OSError:  # The code that uses the directory reports that.
+        return True
+
+
+def real_path(path: str) -> str:
+    return os.path.realpath(path)
+
+
 class LocalFiles:
     """The local file system."""
 
     def open(self, path: str, mode: OpenMode) -> LocalFile:
         if mode is OpenMode.JOURNAL:
             return _open_journal(path)
-        return LocalFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600))
+        try:
+            return LocalFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600))
+        except OSError as error:
+            if error.errno == errno.EINVAL and mode is OpenMode.CREATE:
+                error.strerror = "The file system does not accept this name"
+            raise
 
     def exists(self, path: str) -> bool:
         return os.path.lexists(path)
@@ -179,7 +238,7 @@ class LocalFiles:
 
     def names(self, directory: str) -> list[str]:
         with os.scandir(directory) as entries:
-            return sorted(e.name + "/" if e.is_dir() else e.name for e in entries)
+            return sorted(e.name + "/" if _is_directory(e) else e.name for e in entries)
 
     def make_directory(self, path: str) -> None:
         os.makedirs(path, mode=0o700, exist_ok=True)
@@ -204,11 +263,7 @@ class LocalFiles:
         os.rmdir(path)
 
     def sync_directory(self, path: str) -> None:
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        _sync_directory(path)
 
     def free_bytes(self, path: str) -> int:
         figures = os.statvfs(path)

@@ -7,17 +7,22 @@ import errno
 import fcntl
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 from garage_lite.core.errors import DataDirError
+from garage_lite.core.text.coded import coded
+
+_NO_LOCKS: Final = frozenset({errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOSYS, errno.EBADF})
+"""NFS answers EBADF for an exclusive lock on a directory."""
 
 
 @contextlib.contextmanager
 def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
     """Lock the directory for this process. The kernel releases the lock when the process exits.
 
-    Raises DataDirError if another process holds the lock or the directory is not writable. With
-    `to_write=False`, a read-only file system is accepted without a lock, because no other process
-    can modify it either.
+    Raises DataDirError if another process holds the lock, or the directory can't be written or
+    locked. With `to_write=False`, a read-only file system is accepted without a lock, because no
+    other process can modify it either.
     """
     try:
         Path(directory).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -35,7 +40,26 @@ def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
                 f"another node is running on {directory}: stop it first, or give this one its own "
                 "metadata_dir"
             ) from None
+        except OSError as error:
+            raise DataDirError(
+                coded(
+                    "path.no_locks",
+                    "{path} can't be locked ({why}), and without a lock two nodes could damage it."
+                    " Use a local disk for metadata_dir, or a mount that supports flock",
+                    path=directory,
+                    why=error.strerror or str(error),
+                )
+            ) from None
         yield
+
+
+def wait_for_lock(descriptor: int) -> None:
+    """Lock an open file or directory until it is closed, if its file system has such locks."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    except OSError as error:
+        if error.errno not in _NO_LOCKS:
+            raise
 
 
 def try_lock(descriptor: int, *, shared: bool) -> bool:
@@ -46,7 +70,6 @@ def try_lock(descriptor: int, *, shared: bool) -> bool:
     except BlockingIOError:
         return False
     except OSError as error:
-        # NFS answers EBADF for an exclusive lock on a directory.
-        if error.errno not in (errno.ENOLCK, errno.EOPNOTSUPP, errno.EBADF):
+        if error.errno not in _NO_LOCKS:
             raise
     return True

@@ -55,7 +55,7 @@ def parse_mounts(text: str) -> list[Mount]:
         fields, source = before.split(), after.split()
         if not dash or len(fields) < 6 or len(source) < 2 or source[0] not in _DISK_FILE_SYSTEMS:
             continue
-        path = _OCTAL.sub(lambda match: chr(int(match[1], 8)), fields[4])
+        path = _unescaped(fields[4])
         read_only = "ro" in fields[5].split(",")
         mount = Mount(path, source[0], disk_of(source[1]), read_only)
         known = found.get(fields[2])
@@ -64,6 +64,29 @@ def parse_mounts(text: str) -> list[Mount]:
             mount = replace(shortest, read_only=mount.read_only and known.read_only)
         found[fields[2]] = mount
     return sorted(found.values(), key=lambda mount: mount.path)
+
+
+def _unescaped(path: str) -> str:
+    return _OCTAL.sub(lambda match: chr(int(match[1], 8)), path)
+
+
+def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
+    """Return the type and options of the mount that holds a path without links. The type is "" if
+    the system does not report it."""
+    number = _device_number(files, path) or 0
+    device = f"{number >> 8 & 0xFFF}:{number & 0xFF | number >> 12 & 0xFFF00}"
+    best, found = (False, 0), ("", [""])
+    for line in _text(files, "/proc/self/mountinfo", MIB).splitlines():
+        before, _, after = line.partition(" - ")
+        fields, source = before.split(), after.split(" ")
+        if len(fields) < 6 or len(source) < 3:
+            continue
+        point = _unescaped(fields[4]).rstrip("/") + "/"
+        # The device tells a mount from one that it hides. A btrfs subvolume has its own number.
+        rank = (fields[2] == device, len(point))
+        if f"{path}/".startswith(point) and rank >= best:
+            best, found = rank, (source[0], source[2].split(","))
+    return found
 
 
 def disk_of(source: str) -> str:

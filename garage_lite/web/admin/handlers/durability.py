@@ -54,5 +54,11 @@ def zone_warnings_of(zones: Mapping[str, str]) -> list[dict[str, str]]:
     return found
 
 
+def file_system_text(warning: Mapping[str, Any]) -> str:
+    """Describe a warning of core/health/file_systems.py, given as JSON."""
+    paths, name = ", ".join(warning["paths"]), warning["fileSystem"]
+    return translate("en", f"file_system.{warning['risk']}", paths=paths, fileSystem=name)
+
+
 def zone_warning_text(warning: Mapping[str, str], language: str = "en") -> str:
     return translate(language, "zones.variants", **warning)

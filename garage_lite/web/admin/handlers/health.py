@@ -18,7 +18,7 @@ from garage_lite.web.admin.handlers.durability import durability_json, zone_warn
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import event_json
 from garage_lite.web.admin.handlers.health_probes import display_name, safety, situation
-from garage_lite.web.admin.handlers.health_reports import cluster_state
+from garage_lite.web.admin.handlers.health_reports import cluster_state, file_system_warnings
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
@@ -116,6 +116,7 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
         "notices": [{"kind": each.kind.value, "names": list(each.names)} for each in state.notices],
         "durability": durability_json(current, context.layout.mode),
         "zoneWarnings": zone_warnings(current),
+        "fileSystemWarnings": file_system_warnings(context, state),
         "resyncQueueLens": {
             node: report["resyncQueueLen"]
             for node, report in state.reports.items()

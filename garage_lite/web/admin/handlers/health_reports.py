@@ -20,6 +20,7 @@ from garage_lite.core.health.conditions import (
     conditions,
 )
 from garage_lite.core.health.events import HealthEvent, still_open
+from garage_lite.core.health.file_systems import FileSystemWarning, Risk
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
 from garage_lite.web.admin.fan_out import on_nodes
@@ -39,6 +40,7 @@ from garage_lite.web.admin.protocol.operation import reads
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""
 _KINDS: Final = {kind.value: kind for kind in ConditionKind}
+_RISKS: Final = {risk.value for risk in Risk}
 
 
 class ClusterState(NamedTuple):
@@ -72,7 +74,21 @@ def _report(
         "alarms": peer_alarms(context),
         "compactionError": seen.compaction_error,
         "resyncQueueLen": context.workers.resync.length,
+        "fileSystemWarnings": [each.as_json() for each in context.facts.file_system_warnings],
     }
+
+
+def file_system_warnings(context: AdminContext, state: ClusterState) -> list[dict[str, Any]]:
+    """Return the warnings in the nodes' reports, without the risks that a newer release adds."""
+    found = []
+    for node, report in sorted(state.reports.items()):
+        for each in report.get("fileSystemWarnings") or ():
+            match each:
+                case {"paths": list(paths), "fileSystem": str(kind), "risk": str(r)} if r in _RISKS:
+                    warning = FileSystemWarning(tuple(map(str, paths)), kind, Risk(r))
+                    name = display_name(context, NodeId(bytes.fromhex(node))) or node[:16]
+                    found.append({"node": node, "name": name, **warning.as_json()})
+    return found
 
 
 def _open_events(context: AdminContext) -> dict[str, HealthEvent]:

@@ -15,6 +15,7 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
 from garage_lite.core.health.conditions import BackupObservation
+from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -70,6 +71,7 @@ class NodeFacts:
     site_port: int | None = None
     """The TCP port of the website endpoint, or None if it has none."""
     site_secure: bool = False
+    file_system_warnings: tuple[FileSystemWarning, ...] = ()
 
 
 class ServiceKey(Generic[T]):

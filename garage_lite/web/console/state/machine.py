@@ -32,12 +32,13 @@ class DataLocation:
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
-    key: "readonly", "permission", "small", "occupied", "filesystem", "missing", "broken" or
-    "restoring"."""
+    key: "readonly", "permission", "small", "occupied", "missing", "broken" or "restoring"."""
     device: str = ""
     """The disk's name under /dev, such as sda, or "" if it is unknown."""
     speed: int = 0
     """The measured write speed in bytes per second, or 0 if it was not measured."""
+    unsafe_file_system: str = ""
+    """The name of the file system if it has no journal, or ""."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,6 +166,8 @@ def _location_rank(place: DataLocation) -> int:
     select it."""
     if place.problem:
         return NO_PRESELECT_RANK + 1
+    if place.unsafe_file_system and not place.existing_node:
+        return NO_PRESELECT_RANK
     return 0 if place.existing_node else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
 
 
@@ -191,6 +193,9 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
         remark = f'<span class="tag good">{escape(text)}</span>'
     elif place.kind == "sd":
         remark = f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
+    if place.unsafe_file_system and not place.problem:
+        text = t("storage.no_journal", fileSystem=place.unsafe_file_system)
+        remark += f'<span class="error">{escape(text)}</span>'
     remark += disks.health_tag(ctx, disk)
     state = " disabled" if place.problem else " checked" if chosen else ""
     state += " data-resumes" if place.existing_node else ""

@@ -225,6 +225,22 @@ async def test_what_another_node_reports(lone, answer, expected):
     assert kinds - {"disk_low", "disk_full"} == expected
 
 
+async def test_the_file_systems_of_other_nodes_are_warnings(lone):
+    await lay_out(lone, "a", "b")
+    peer = "ab" * 32
+    warning = {"paths": ["/usb/data"], "fileSystem": "exFAT", "risk": "no_journal"}
+    report = {"fileSystemWarnings": [warning, warning | {"risk": "newer"}, None]}
+
+    async def ask(*_, **__):
+        return SimpleNamespace(payload={"success": {peer: report}})
+
+    peers = SimpleNamespace(connected=lambda: [bytes.fromhex(peer)])
+    cluster = SimpleNamespace(peers=peers, call=ask, clock_is_sane=lambda: True)
+    found = await call(replace(lone.context, cluster=cluster), "ListClusterTroubles", None)
+    (shown,) = found["fileSystemWarnings"]
+    assert shown.items() >= {"node": peer, **warning}.items() and not found["notices"]
+
+
 @pytest.mark.parametrize("room", [0, 4000, BLOCK_BYTES])
 async def test_a_disk_without_room_for_a_block_does_not_take_writes(lone, room, monkeypatch):
     """The disk may have plenty of free space, if that is reserved."""

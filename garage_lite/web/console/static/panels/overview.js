@@ -2,7 +2,7 @@
 import { onNode, read, request, useQuery } from "../api.js";
 import { healthSummary, isMissed, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
-import { Events, Health, Problems, ZoneWarnings } from "../parts/problems.js";
+import { Events, FileSystemWarnings, Health, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -46,6 +46,7 @@ export function Panel() {
         <${Problems} problems=${current.troubles} nodes=${nodes} reload=${result.reload} /><//>
       <${NewVersion} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
+      <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
       ${nodes.every(({ isUp }) => isUp) && html`<${Protection} isCluster=${nodes.length > 1} />`}
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
       <${Nodes} nodes=${nodes} />

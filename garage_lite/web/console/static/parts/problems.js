@@ -46,6 +46,11 @@ export function Problems({ problems, nodes, reload }) {
 export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`
   <${Notice} key=${warning.zones} kind="warn">${t("zones.variants", warning)}<//>`);
 
+/** A warning for each node that stores data on a file system that may lose it. */
+export const FileSystemWarnings = ({ warnings }) => warnings.map(({ node, name, paths, fileSystem, risk }) => html`
+  <${Notice} key=${node + paths} kind="warn" action=${html`<a href="/manual/durability#file-systems" target="_blank">${t("file_system.more")}</a>`}>
+    <strong>${name}</strong> ${t(`file_system.${risk}`, { paths: paths.join(", "), fileSystem })}<//>`);
+
 function Problem({ problem, reload }) {
   const [remedy, setRemedy] = useState(null);
   const { detail, actions: [recommended, ...others] } = problem;

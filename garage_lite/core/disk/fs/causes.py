@@ -1,0 +1,150 @@
+"""Finds out why a directory or file can't be used, for the errors that keep a node from starting.
+
+An error number alone misleads: a dangling link gives "File exists", and a missing permission is
+often that of a parent. These functions examine the real file system, and block.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from garage_lite.core.errors import ConfigError, DataDirError, DiskFull, GarageLiteError
+from garage_lite.core.text.coded import coded
+
+_NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+_NOT_ON_WINDOWS: Final = re.compile(r'[:*?"<>|\\]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)', re.I)
+
+
+@contextmanager
+def explaining(directory: str = "") -> Iterator[None]:
+    """Turn an OSError, or an error that one has caused, into a DataDirError with path and cause.
+
+    `directory` is named if the error has no path. Errors of other kinds pass unchanged.
+    """
+    try:
+        yield
+    except (GarageLiteError, OSError) as error:
+        if text := _explanation(error, directory):
+            raise DataDirError(text) from None
+        raise
+
+
+def _explanation(error: GarageLiteError | OSError, directory: str) -> str | None:
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, OSError):
+        cause = cause.__cause__
+    if cause is not None and isinstance(cause.filename, str):
+        path, why = os.path.abspath(cause.filename), cause.strerror or str(cause)
+        other = coded("path.unusable", "{path} can't be used: {why}", path=path, why=why)
+        return _cause(cause.errno, path) or (other if cause is error else None)
+    number = errno.ENOSPC if isinstance(error, DiskFull) else getattr(cause, "errno", None)
+    if number not in (*_NO_SPACE, errno.EROFS):
+        return None
+    if isinstance(error, (DataDirError, ConfigError)):  # These name their path.
+        return None
+    return _cause(number, directory) if directory else None
+
+
+def check_directory(path: str) -> None:
+    """Raise OSError if `path` is neither a readable directory nor missing.
+
+    Code that only asks whether a file exists would take such a directory for an empty one.
+    """
+    try:
+        os.scandir(f"{path}/.").close()
+    except OSError as error:
+        if error.errno != errno.ENOENT or os.path.islink(_deepest_unresolved(path)):
+            raise OSError(error.errno, error.strerror, path) from None
+
+
+def _deepest_unresolved(path: str) -> str:
+    """Return the last existing entry on the way to `path` if it leads nowhere, and else ""."""
+    found = _last_existing(path)
+    return "" if os.path.exists(found) else found
+
+
+def _last_existing(path: str) -> str:
+    while not os.path.lexists(path) and os.path.dirname(path) != path:
+        path = os.path.dirname(path)
+    return path
+
+
+def _cause(number: int | None, path: str) -> str | None:
+    found = _last_existing(path)
+    if number in _NO_SPACE:
+        return coded(
+            "path.full",
+            "{path} can't be written: its disk is full, or a quota is used up. Free some space",
+            path=path,
+        )
+    if number == errno.EROFS:
+        return coded(
+            "path.read_only",
+            "{path} can't be written: {found} is on a read-only file system. Mount it writable",
+            path=path,
+            found=found,
+        )
+    if number in (errno.EACCES, errno.EPERM):
+        return _no_permission(path, found)
+    if number in (errno.ENOENT, errno.EEXIST, errno.ELOOP) and _deepest_unresolved(path):
+        return coded(
+            "path.dangling",
+            "{path} is a symbolic link to {target}, which leads nowhere. Mount its disk, or correct"
+            " the link",
+            path=found,
+            target=os.readlink(found),
+        )
+    if number in (errno.ENOTDIR, errno.EEXIST) and (file := _file_in_the_way(number, path, found)):
+        return coded(
+            "path.not_directory",
+            "{path} is a file, but the node needs a directory there. Move it away",
+            path=file,
+        )
+    if number == errno.EISDIR:
+        return coded(
+            "path.not_file",
+            "{path} is a directory, but the node needs a file there. Move it away",
+            path=path,
+        )
+    name = os.path.relpath(path, found).partition("/")[0]
+    if number == errno.EINVAL and found != path and _NOT_ON_WINDOWS.search(name):
+        return coded(
+            "path.bad_name",
+            "{path} can't be created: its file system does not accept the name {name}",
+            path=path,
+            name=name,
+        )
+    return None
+
+
+def _file_in_the_way(number: int, path: str, found: str) -> str | None:
+    """EEXIST is also the error of a new file whose name is taken, which has no such cause."""
+    is_expected = number == errno.ENOTDIR or found == path
+    return found if is_expected and not os.path.isdir(found) else None
+
+
+def _no_permission(path: str, found: str) -> str | None:
+    """Name the entry whose mode refuses this user: the path, or else a directory above it."""
+    found = _last_existing(os.path.realpath(found))
+    for each in (found, os.path.dirname(found)):
+        needed = os.R_OK | os.W_OK | (os.X_OK if os.path.isdir(each) else 0)
+        with suppress(OSError):
+            status = os.stat(each)
+            if not os.access(each, needed, effective_ids=True):
+                return coded(
+                    "path.permission",
+                    "the node runs as user {user} and lacks permission for {path}: {found} has"
+                    " owner {owner} and mode {mode}. Give that user access to it, or run the node"
+                    " as its owner",
+                    user=f"{os.geteuid()}:{os.getegid()}",
+                    path=path,
+                    found=each,
+                    owner=f"{status.st_uid}:{status.st_gid}",
+                    mode=f"{status.st_mode & 0o777:o}",
+                )
+    return None

@@ -1,0 +1,102 @@
+"""Checks at every start of the directories that a node is given, and of their file systems."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from garage_lite.config import Config
+from garage_lite.config.secret_files import OWN_SECRET_NAMES, make_private
+from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.causes import check_directory
+from garage_lite.core.disk.fs.files import can_sync_directory, real_path
+from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.fs.mounts import file_system_of
+from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
+from garage_lite.core.ports import Files
+from garage_lite.web.admin.handlers.durability import file_system_text
+
+log = logging.getLogger(__name__)
+
+SECRET_FILES: Final = (
+    *sorted(OWN_SECRET_NAMES),
+    *("node_key", "cluster_keys", "joined.toml", "backup-secrets.json", "garage.toml.from-backup"),
+    *("console.json", "sessions.json", "setup-code", "reset-admin", "setup.json", "audit.json"),
+)
+"""The files with secrets that a node writes into `metadata_dir`, or an appliance into its own."""
+_SETTINGS_FOLDERS: Final = ("https", "imports", "mirrors", "dynamic-dns")
+_STORE_FOLDERS: Final = ("metalog", "backup-snapshot")
+"""Their rows include the access keys. The mode of the folder protects their many files."""
+_OWN_CONFIG: Final = (b"# Written at the first start.", b"# Written by the setup wizard.")
+_NAMED_MAX: Final = 3
+
+
+def check_directories(files: Files, config: Config) -> None:
+    """Raise OSError if a directory can't be read. Restore the modes of the node's secrets."""
+    directories = [config.metadata_dir, *(each.path for each in config.data_dir)]
+    for directory in directories:
+        check_directory(directory)
+    if not config.allow_world_readable_secrets:
+        protect([*secret_paths(files, config.metadata_dir), *_other_secret_paths(files, config)])
+
+
+def secret_paths(files: Files, directory: str) -> list[str]:
+    """Return the existing files and folders in `directory` that hold secrets of the node."""
+    paths = [f"{directory}/{name}" for name in (*SECRET_FILES, *_STORE_FOLDERS)]
+    for folder in (f"{directory}/{name}" for name in _SETTINGS_FOLDERS):
+        paths.append(folder)
+        with suppress(OSError):  # It is missing, or the service that reads it reports the error.
+            paths += [f"{folder}/{name.removesuffix('/')}" for name in own_names(files, folder)]
+    return list(filter(files.exists, paths))
+
+
+def _other_secret_paths(files: Files, config: Config) -> list[str]:
+    paths = [config.cluster_key_paths[0]]
+    if config.source is None:
+        parent = config.metadata_dir.rpartition("/")[0]
+        paths += [f"{parent}/rpc_secret", f"{parent}/credentials"]
+    elif (read_whole(files, config.source, 64) or b"").startswith(_OWN_CONFIG):
+        paths.append(config.source)
+    return list(filter(files.exists, paths))
+
+
+def protect(paths: Iterable[str]) -> None:
+    """Take other users' access to these files away, and log one warning for those that keep it."""
+    outcomes = {path: make_private(path) for path in paths}
+    if restored := [path for path, outcome in outcomes.items() if outcome is True]:
+        log.info("Other users had access to %s. The modes are private again", _some(restored))
+    if remaining := [path for path, outcome in outcomes.items() if outcome is False]:
+        log.warning(
+            "Other users may be able to read the secrets in %s, and the node can't change that:"
+            " the files belong to another user, or their file system has fixed modes. Give them to"
+            " the node's user, or mount the disk for that user only (uid=, umask=077). To accept"
+            " it, set GARAGE_ALLOW_WORLD_READABLE_SECRETS=true",
+            _some(remaining),
+        )
+
+
+def _some(paths: Sequence[str]) -> str:
+    more = len(paths) - _NAMED_MAX
+    return ", ".join(paths[:_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def file_system_warnings(files: Files, directories: Iterable[str]) -> list[FileSystemWarning]:
+    """Return one warning for each kind of unsafe file system that holds some of the directories."""
+    found: dict[tuple[str, Risk], list[str]] = {}
+    for directory in dict.fromkeys(directories):
+        kind, options = file_system_of(files, real_path(directory))
+        risk = risk_of(kind, options, syncs_directories=can_sync_directory(directory))
+        if risk is not None:
+            found.setdefault((display_name(kind, options), risk), []).append(directory)
+    return [FileSystemWarning(tuple(paths), *key) for key, paths in found.items()]
+
+
+def warn_of_file_systems(files: Files, config: Config) -> tuple[FileSystemWarning, ...]:
+    """Log and return the warnings about the directories that the node writes to."""
+    written = [each.path for each in config.data_dir if not each.read_only]
+    warnings = file_system_warnings(files, [config.metadata_dir, *written])
+    for warning in warnings:
+        log.warning("%s", file_system_text(warning.as_json()))
+    return tuple(warnings)

@@ -1,0 +1,222 @@
+"""Real nodes on the volumes that people have: NTFS, exFAT, mergerfs, a NAS's share and a pod's."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import stat
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.durability.power import own_mounts
+from tests.durability.small_disk import fill_up, fuse_disk, small_disk
+from tests.foreign_entries import litter
+from tests.process import Key, NodeProcess
+from tests.requirements import require_programs, require_root
+from tests.sigv4 import Client, Signer
+from tests.volume_process import VolumeProcess
+
+KEY = Key("admin", "a long password")
+OBJECTS = {"large": os.urandom(2_500_000), "a:b?": b"name", "A": b"upper", "a": b"lower"}
+OBJECTS[".DS_Store"] = b"an object"
+OTHER_USER = 4321
+WITHOUT_PRIVILEGES = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+"""Root without capabilities obeys modes like any user, and can still reach the interpreter."""
+
+
+class Box(VolumeProcess):
+    def __init__(self, directory: Path) -> None:
+        require_root("mount disks and change owners")
+        require_programs("setpriv")
+        super().__init__(directory)
+        self.root_key = KEY
+
+    def _command(self) -> list[str]:
+        return [*WITHOUT_PRIVILEGES, *super()._command()]
+
+    def run(self, *words: object) -> subprocess.CompletedProcess[str]:
+        line = [*self._command(), *map(str, words)]
+        return subprocess.run(line, capture_output=True, text=True, timeout=120)
+
+    def call(self, method: str, name: str = "", body: bytes = b"") -> bytes:
+        signer = Signer(f"127.0.0.1:{self.s3_port}", KEY.access_key, KEY.secret_key, "us-east-1")
+        with contextlib.closing(Client(self.endpoint, signer)) as client:
+            reply = client.call(method, "photos", name, body=body)
+        assert reply.status in (200, 204), self.log_tail()
+        return reply.body
+
+    def store(self) -> None:
+        self.call("PUT")
+        for name, body in OBJECTS.items():
+            self.call("PUT", name, body)
+
+    def check(self) -> None:
+        assert {name: self.call("GET", name) for name in OBJECTS} == OBJECTS
+
+
+@contextlib.contextmanager
+def mounted(kind: str, tmp_path: Path):
+    """Yield a directory on a file system of this kind."""
+    disk = tmp_path / "disk"
+    if kind in ("exFAT", "NTFS"):
+        with fuse_disk(tmp_path / "disk.img", disk, 1024, kind):
+            yield disk
+    elif kind == "mergerfs":
+        require_root("mount mergerfs")
+        require_programs("mergerfs")
+        disk.mkdir()
+        (tmp_path / "branch").mkdir()
+        with own_mounts():
+            options = "cache.files=off,minfreespace=1M"
+            subprocess.run(["mergerfs", "-o", options, tmp_path / "branch", disk], check=True)
+            try:
+                yield disk
+            finally:
+                subprocess.run(["umount", disk], check=True)
+    else:
+        disk.mkdir()
+        yield disk
+
+
+@pytest.mark.parametrize("kind", ["exFAT", "NTFS", "mergerfs", "NAS"])
+def test_everything_that_writes_files(tmp_path, kind):
+    with mounted(kind, tmp_path) as disk, contextlib.ExitStack() as cleanup:
+        foreign: list[Path] = []
+
+        def other_software_runs() -> None:
+            foreign.extend(litter(disk, OTHER_USER if kind == "NAS" else None))
+
+        for name in ("volume/meta/metalog", "volume/data/tmp", "backup", "export", "new/meta"):
+            (disk / name).mkdir(parents=True)
+        other_software_runs()
+        box = Box(disk)
+        box.log = tmp_path / "log"
+        cleanup.callback(box.kill)
+        box.start()
+        box.store()
+        for _ in range(2):
+            box.cli("meta", "snapshot")
+            box.cli("backup", "create", str(disk / "backup"), timeout=120)
+            box.cli("export", "photos", str(disk / "export"), timeout=120)
+            other_software_runs()
+        box.cli("meta", "compact")
+        box.kill()
+
+        box.start()
+        box.check()
+        troubles = box.run("troubles")
+        assert "loss" not in troubles.stdout.lower() and "damage" not in troubles.stdout
+        box.stop()
+        doctor = box.run("doctor", "--blocks")
+        assert doctor.returncode == 0 and "unfinished" not in doctor.stdout, doctor
+        log = box.log.read_text()
+        assert "Traceback" not in log and " ERROR " not in log
+        if kind != "NAS":
+            warning = rf"The file system of {disk}/volume/meta, {disk}/volume/data is \S*{kind}"
+            assert len(re.findall(warning, log)) == 2
+            assert re.search(warning, troubles.stderr) and re.search(warning, doctor.stderr)
+        assert (disk / "export/large").read_bytes() == OBJECTS["large"]
+        assert [path for path in foreign if not path.exists()] == []
+
+        box.cli("backup", "verify", str(disk / "backup"))
+        box.cli("backup", "restore", str(disk / "backup"), "--into", str(disk / "new"))
+        box.options = ["-c", str(disk / "new/garage.toml")]
+        box.start()
+        box.check()
+        box.stop()
+
+
+def open_files(volume: Path) -> set[str]:
+    secrets = ("garage.toml", "meta/joined.toml", "meta/node_key", "meta/metalog")
+    return {name for name in secrets if stat.S_IMODE((volume / name).stat().st_mode) & 0o077}
+
+
+def test_modes_that_a_platform_has_changed(tmp_path):
+    box = Box(tmp_path)
+    try:
+        box.start()
+        box.store()
+        box.stop()
+        for change, is_restored in (
+            (f"chgrp -R {OTHER_USER} . && chmod -R ug+rwX . && chmod g+s . meta data", True),
+            ("chmod -R 777 .", True),
+            (f"chown -R {OTHER_USER}:0 . && chmod -R o=,ug=rwX .", False),
+        ):
+            subprocess.run(change, shell=True, check=True, cwd=box.volume)
+            before = open_files(box.volume)
+            assert box.run("doctor").returncode == 0
+            box.log.write_text("")
+            box.start()
+            box.check()
+            box.call("PUT", "more", os.urandom(10_000))
+            box.cli("meta", "snapshot")
+            box.stop()
+            assert len(before) == 4 and open_files(box.volume) == (set() if is_restored else before)
+            assert ("may be able to read the secrets" in box.log_tail()) is not is_restored
+    finally:
+        box.kill()
+
+
+def refusal(box: Box) -> str:
+    done = box.run("server")
+    (message,) = [line for line in done.stderr.splitlines() if line.startswith("Error: ")]
+    assert done.returncode == 1 and "Traceback" not in done.stderr and "doctor" not in message
+    return message
+
+
+def test_a_file_of_another_user_is_named(tmp_path):
+    box = Box(tmp_path)
+    try:
+        box.start()
+        box.store()
+        box.cli("meta", "compact")
+        box.stop()
+        metalog = box.volume / "meta/metalog"
+        paths = [box.volume / name for name in ("meta/joined.toml", "meta/node_key", "data/packs")]
+        paths += [metalog, min(metalog.glob("segment-*")), max(metalog.glob("log-*"))]
+        for path in paths:
+            os.chown(path, OTHER_USER, OTHER_USER)
+            assert f"{path} has owner {OTHER_USER}:{OTHER_USER}" in refusal(box)
+            os.chown(path, 0, 0)
+        box.start()
+        box.check()
+        assert "loss" not in box.run("troubles").stdout.lower()
+    finally:
+        box.kill()
+
+
+@pytest.mark.parametrize("free_kib", [0, 8, 20, 1000])
+def test_a_first_start_on_a_full_disk_does_not_stop_the_second(tmp_path, free_kib):
+    require_root("mount a disk")
+    with own_mounts(), small_disk(tmp_path / "disk", 200) as disk:
+        box = Box(disk)
+        box.log = tmp_path / "log"
+        fill_up(disk / "other")
+        os.truncate(disk / "other", (disk / "other").stat().st_size - free_kib * 1024)
+        message = refusal(box)
+        assert str(box.volume) in message and re.search("is full|No space left", message)
+        (disk / "other").unlink()
+        try:
+            box.start()
+            box.store()
+            assert "is tmpfs, which is in memory" in box.log_tail()
+        finally:
+            box.kill()
+
+
+@pytest.mark.parametrize("name", ["meta", "data"])
+def test_a_read_only_mount_is_named(tmp_path, name):
+    require_root("mount a disk")
+    node = NodeProcess(tmp_path)
+    with own_mounts(), small_disk(tmp_path / name, 200) as disk:
+        subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
+        node.launch()
+        assert node.process.wait(120) == 1
+        assert f"{disk} is on a read-only file system" in node.log_tail()
+        node.kill()
+        subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
+        node.start()
+        node.stop()
