@@ -17,7 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -48,10 +48,11 @@ COMMON_COMMANDS: Final = {
     "git": "git",
     "ip": "iproute2",
     "mkfs.ext4": "e2fsprogs",
+    "node": "nodejs",
+    "npm": "npm",
     "openssl": "openssl",
 }
-_NODE: Final = {"node": "nodejs", "npm": "npm"}
-_BROWSER: Final = {**_NODE, "chromium": "chromium"}
+_BROWSER: Final = {"chromium": "chromium"}
 _ROUTER: Final = {"miniupnpd": "miniupnpd-nftables", "nft": "nftables"}
 
 REQUIREMENTS: Final = {
@@ -93,7 +94,6 @@ REQUIREMENTS: Final = {
             "fusermount3": "fuse3",
             "gpg": "gnupg",
             "nginx": "nginx",
-            **_NODE,
             "rclone": "rclone",
             "restic": "restic",
             "ruby": "ruby",
@@ -215,7 +215,7 @@ def _stage(name: str) -> Iterator[None]:
 def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
     """Exits if a check of the source fails, and otherwise returns pytest's status."""
     with _running([str(VENV / "bin" / "mypy")]) as finish:
-        _install(named_tiers(pytest_arguments) or [tiers.STANDARD], _NODE)
+        _install(named_tiers(pytest_arguments) or [tiers.STANDARD])
         with _stage("format and lint"):
             environment.run([VENV / "bin" / "ruff", "format", "--check", "."])
             environment.run([VENV / "bin" / "ruff", "check", "."])
@@ -229,17 +229,20 @@ def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
 
 
 @_stage("programs for the tests")
-def _install(names: Iterable[str], more: Mapping[str, str] | None = None) -> None:
-    """Install what these tiers or parts need and `more` commands, as far as this user can."""
+def _install(names: Iterable[str], *, selection: bool = False) -> None:
+    """Install what these tiers or parts need, as far as this user can.
+
+    CI's `selection` has no test of the applications from PyPI, which take minutes to install.
+    """
     needs = [REQUIREMENTS[name] for name in names]
-    commands = {**COMMON_COMMANDS, **(more or {})}
+    commands = dict(COMMON_COMMANDS)
     for each in needs:
         commands |= each.commands
     absent = [commands[command] for command in environment.ensure_commands(commands)]
     absent += environment.ensure_libraries(name for each in needs for name in each.libraries)
     if absent:
         _report_missing(f"as root, `apt-get install {' '.join(sorted(set(absent)))}` adds them")
-    if any(each.applications for each in needs):
+    if not selection and any(each.applications for each in needs):
         environment.ensure_applications()
     for program in (program for each in needs for program in each.from_conda):
         if not environment.ensure_from_conda(program):
@@ -297,7 +300,7 @@ def _run_long_tier(
         early = {}
         if "background" in commands:  # needs no programs, so it also runs beside the installation
             early["background"] = cleanup.enter_context(_running(commands["background"]))
-        _install(parts)
+        _install(parts, selection=selection)
         if "beside-build" in commands:
             early["beside-build"] = cleanup.enter_context(_running(commands["beside-build"]))
         if early:

@@ -116,7 +116,7 @@ def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatc
     )
     monkeypatch.setattr(testrun, "ROOT", small_suite)
     monkeypatch.setattr(testrun, "_pytest", lambda *more: [*PYTEST, "-n1", *more])
-    monkeypatch.setattr(testrun, "_install", lambda _: None)
+    monkeypatch.setattr(testrun, "_install", lambda *_, **__: None)
     assert testrun._run_long_tier(["simulator", "cluster"], []) == 1
     _, cluster, simulator, _, failure, verdict = capfd.readouterr().err.splitlines()[-6:]
     assert cluster.split()[:2] == ["cluster", "2"]
@@ -140,7 +140,7 @@ def test_the_small_board_builds_a_program_unless_one_is_named(named, monkeypatch
     monkeypatch.setattr(os, "environ", dict(named))
     monkeypatch.setattr(testrun.environment, "ensure_venv", lambda for_tests: None)
     monkeypatch.setattr(testrun.environment, "run", builds.append)
-    monkeypatch.setattr(testrun, "_install", lambda _: None)
+    monkeypatch.setattr(testrun, "_install", lambda *_, **__: None)
     monkeypatch.setattr(testrun, "_pytest", lambda *words: ["echo", *words])
     assert testrun.run(testrun.parse_long_parts("small-board"), []) == 0
     assert "--tier=small-board" in capfd.readouterr().out
@@ -237,7 +237,7 @@ def test_the_long_tier_runs_everything_and_fails_if_anything_does(failing, monke
     commands = {run: command(run) for run in testrun.LONG_RUNS}
     monkeypatch.setattr(testrun, "long_tier_commands", lambda *_, selection: commands)
     monkeypatch.setattr(testrun, "_check_packages", check_packages)
-    monkeypatch.setattr(testrun, "_install", lambda _: None)
+    monkeypatch.setattr(testrun, "_install", lambda *_, **__: None)
     assert testrun._run_long_tier(tiers.LONG_PARTS, []) == (1 if failing else 0)
     assert capfd.readouterr().out.split() == ["packages", *testrun.LONG_RUNS]
 

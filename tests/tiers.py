@@ -155,23 +155,66 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
 WHOLE_IN_CI: Final = ("mutants", "packages", "medium")
 """The parts of which CI runs every test."""
 
+_SELECTED_WORKLOADS: Final = (
+    "calm",
+    "registers",
+    "sets",
+    "copies",
+    "uploads",
+    "conditional",
+    "one silent",
+    "revocations",
+    "mixed versions",
+    "lost disks",
+    "layouts",
+    "from one copy to three",
+    "rotten blocks",
+    "power goes",
+    "k2v",
+    "versioning, any fault",
+    "locks",
+    "registers, busy",
+)
+
 SELECTION: Final = (
     # The pinned releases, whatever their part
     "tests/release",
-    # simulator
-    "tests/sim/cases/test_power_cut.py",
-    # simulated-disks
-    "tests/core/disk/block/test_crashes.py",
+    # simulator: each kind of operation and of fault
+    *(f"tests/sim/test_cluster.py::test_seeds[{name} 0]" for name in _SELECTED_WORKLOADS),
+    "tests/sim/cases/test_host_names.py",
+    "tests/sim/cases/test_losses.py",
+    "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
+    "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
+    "tests/sim/cases/test_space.py::test_a_limit_refuses_writes_until_objects_are_deleted",
+    # simulated-disks: power cuts in the metadata, the packs and a backup
+    "tests/core/disk/lsm/test_crash.py",
+    "tests/core/disk/pack/test_crashes.py::test_a_power_cut_at_any_point_loses_nothing_acknowledged",
+    "tests/services/backup/test_power_cuts.py::test_a_cut_first_run_leaves_nothing_or_the_new_state",
     # cluster
     "tests/cluster/test_linearizability.py",
+    "tests/cluster/test_operations.py::test_a_dead_node_is_replaced",
+    "tests/cluster/test_processes.py::test_all_are_killed_at_once",
     # browser
-    "tests/e2e/test_login.py",
+    "tests/e2e/test_attacks.py",
+    "tests/e2e/test_console.py::test_a_bucket_from_its_making_to_its_end",
+    "tests/e2e/test_files.py::test_a_folder_comes_in_and_out",
+    "tests/e2e/test_member.py",
+    "tests/e2e/test_second_box.py::test_by_an_invitation",
+    "tests/packaging/test_javascript.py",
     # power-cuts
+    "tests/durability/test_doctor.py::test_a_damaged_node_serves_what_is_left",
+    "tests/durability/test_full_disk.py::test_a_node_on_a_full_disk",
+    "tests/durability/test_full_disk_accounts.py",
     "tests/durability/test_power_cut.py",
     # slow
+    "tests/fuzz/test_fuzz.py",
     "tests/services/backup/test_released_data.py",
-    # applications
+    "tests/services/certificates/test_pebble.py::test_http_01_on_a_box",
+    "tests/updates/test_update.py::test_the_old_version_comes_back_where_the_new_one_ends",
+    "tests/web/console/test_host_names.py",
+    # applications: only Debian's, because CI does not install those from PyPI
     "tests/clients/test_programs.py",
+    "tests/clients/test_reverse_proxies.py::test_keys_arrive_unchanged",
 )
 """What CI runs of the other parts: folders, files, test functions, or single cases."""
 

@@ -57,7 +57,7 @@ def test_an_ordinary_user_is_told_what_is_missing_and_sudo_is_not_tried(calls, m
     testrun._install(["mutants"])
     assert calls() == []
     told = capfd.readouterr().err
-    assert "will be skipped: as root, `apt-get install curl e2fsprogs git iproute2 openssl`" in told
+    assert "will be skipped: as root, `apt-get install curl e2fsprogs git iproute2 nodejs" in told
 
 
 def test_a_package_that_apt_does_not_know_does_not_keep_the_others_out(calls, monkeypatch):
