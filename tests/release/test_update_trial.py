@@ -1,6 +1,5 @@
 """A single-file program of a release, with its own launcher, is updated to this tree."""
 
-import functools
 import json
 import os
 import shutil
@@ -48,12 +47,18 @@ NEW = __version__
 NAME = f"garage-lite-{NEW}-{own_architecture()}"
 
 
+@pytest.fixture(scope="module")
+def built():
+    return {}
+
+
 @pytest.fixture
-def programs(release, tmp_path_factory):
-    return build_programs(release, tmp_path_factory)
+def programs(release, built, tmp_path_factory):
+    if release not in built:
+        built[release] = build_programs(release, tmp_path_factory)
+    return built[release]
 
 
-@functools.cache
 def build_programs(release, tmp_path_factory):
     """Return a folder with the released program, and with this tree signed as the next release."""
     folder = tmp_path_factory.mktemp("programs")
