@@ -13,11 +13,13 @@ import pytest
 
 from tests.durability.power import own_mounts
 from tests.durability.small_disk import fill_up, fuse_disk, small_disk
+from tests.e2e.appliance import Appliance
 from tests.foreign_entries import litter
-from tests.process import Key, NodeProcess
+from tests.process import Key, NodeProcess, without_secret
 from tests.requirements import require_programs, require_root
 from tests.sigv4 import Client, Signer
 from tests.volume_process import VolumeProcess
+from tests.waiting import until
 
 KEY = Key("admin", "a long password")
 OBJECTS = {"large": os.urandom(2_500_000), "a:b?": b"name", "A": b"upper", "a": b"lower"}
@@ -220,3 +222,29 @@ def test_a_read_only_mount_is_named(tmp_path, name):
         subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
         node.start()
         node.stop()
+
+
+def test_the_wizard_and_a_joined_node_on_exfat(tmp_path):
+    disk = tmp_path / "usb"
+    with fuse_disk(tmp_path / "disk.img", disk, 3072), contextlib.ExitStack() as cleanup:
+        for name in ("first/disk", "second"):
+            (disk / name).mkdir(parents=True)
+        litter(disk)
+        first, second = Appliance(disk / "first"), NodeProcess(disk / "second")
+        first.log, second.log = tmp_path / "first.log", tmp_path / "second.log"
+        cleanup.callback(first.kill)
+        cleanup.callback(second.kill)
+        first.start()
+        first.set_up()
+        without_secret(second)
+        second.cli("node", "join", first.cli("node", "invite", "--quiet").strip())
+        second.config.write_text(second.config.read_text().replace("factor = 1", 'factor = "auto"'))
+        identifier = second.cli("node", "id", "-q")[:16]
+        second.start()
+        first.kill()
+        second.kill()
+        litter(disk)
+        first.start_with_node()
+        second.start()
+        until(lambda: identifier in first.cli("status"), pause=0.2, log=first.log_tail)
+        assert "has no journal" in first.log_tail() and "has no journal" in second.log_tail()
