@@ -431,7 +431,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
         _peers, '`"<id>@<host>:<port>"` of some nodes; names are looked up again at each try'
     ),
     "allow_world_readable_secrets": Key(
-        _bool, "accept files with secrets that are more open than mode 0600"
+        _bool, "accept files with secrets that are more open than mode 0600, and leave their modes"
     ),
     "allow_punycode": Key(_bool, "accept bucket names that begin with `xn--`"),
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
@@ -92,7 +93,9 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
 def test_a_session(node: NodeProcess, capsys: pytest.CaptureFixture[str]) -> None:
     def run(words: list[str]) -> tuple[int, str, str]:
         code = main(["-c", str(node.config), *words])
-        return code, *capsys.readouterr()
+        out, err = capsys.readouterr()
+        # The temporary directory may be on tmpfs or in a container.
+        return code, out, re.sub(r"(?m)^Warning: .*The file system of .*\n", "", err)
 
     session = Session(run)
     for step in steps(TEXTS[0]):
