@@ -8,6 +8,7 @@ stops. This module must not know what a service does.
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -218,6 +219,9 @@ async def listen(
                 optional.tune_socket(same, socket.IPPROTO_TCP, limit)
         return listener
     except OSError as error:
+        # Newer Pythons skip addresses that the machine lacks, and then raise without a number.
+        if error.errno is None and "port" in bind_options:
+            error.errno = errno.EADDRNOTAVAIL
         raise CannotListen(f"can't listen on {address}: {describe_socket_error(error)}") from error
 
 
