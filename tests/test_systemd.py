@@ -18,6 +18,7 @@ from garage_lite.web.admin.service import open_port
 from tests.core.disk.lsm.metadata_world import open_store
 from tests.process import NodeProcess
 from tests.sim.harness.files import SimFiles
+from tests.waiting import until_async
 
 PROCESS = 4711
 
@@ -140,9 +141,10 @@ async def test_a_log_that_hangs_is_not_alive() -> None:
     files = SimFiles()
     store = await open_store(files)
     await store.is_alive()
-    goes_on = threading.Event()
-    files.fail_if(lambda call, path: 0 if call != "write" or goes_on.wait(10) else 5)
+    hangs, goes_on = threading.Event(), threading.Event()
+    files.fail_if(lambda call, path: 0 if call != "write" or hangs.set() or goes_on.wait(10) else 5)
     written = store.commit([(b"\x20\x00a", b"1")])
+    await until_async(hangs.is_set)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(store.is_alive(), 0.05)
     goes_on.set()

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from http.client import HTTPException
 from typing import IO, Final
 from urllib.error import HTTPError
-from urllib.request import urlopen
+from urllib.request import build_opener
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
@@ -86,10 +86,13 @@ def _opened(name: str) -> Iterator[IO[bytes]]:
     with contextlib.ExitStack() as stack:
         try:
             if name.startswith(_SECURE):
-                stream = stack.enter_context(urlopen(name, timeout=SOCKET_TIMEOUT_SECONDS))
+                # On newer Pythons, urlopen keeps the trusted authorities of its first call.
+                response = build_opener().open(name, timeout=SOCKET_TIMEOUT_SECONDS)
+                stream: IO[bytes] = stack.enter_context(response)
             else:
                 stream = stack.enter_context(open(name, "rb"))
         except HTTPError as error:
+            error.close()
             raise UpdateRefused(
                 f"The server responded to the request for {name} with {error.code} {error.reason}"
             ) from error
