@@ -92,6 +92,13 @@ def folder(path, owner, mode=0o755):
     return path
 
 
+def apply_fs_group(volume, group):
+    """Do what the kubelet does when it mounts a volume for a pod with fsGroup."""
+    for path in (volume, *volume.rglob("*")):
+        os.chown(path, -1, group)
+        path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+
+
 def owners(directory):
     return {path.stat().st_uid for path in directory.rglob("*") if path.is_file()}
 
@@ -172,10 +179,7 @@ def test_the_manuals_pod_starts_twice(create, volume):
     assert POD["securityContext"]["runAsNonRoot"] and int(box.user.split(":")[0]) != 0
     os.chown(volume, 0, 0)
     for is_first in (True, False):
-        # What the kubelet does for fsGroup at each start of a pod.
-        for path in (volume, *volume.rglob("*")):
-            os.chown(path, -1, group)
-            path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+        apply_fs_group(volume, group)
         box.start()
         probe = described["readinessProbe"]["httpGet"]
         box.curl(probe["port"], probe["path"])
@@ -302,6 +306,12 @@ def test_roots_volume_moves_to_the_nonroot_tag_as_the_manual_says(create, volume
     tool = create(NONROOT, **LOCKED_DOWN | {"capabilities": added}, user="0:0")
     tool.entrypoint, tool.command = ["chown"], shlex.split(words)
     assert tool.launch().wait() == 0, tool.log.read_text()
+    later_run(create(NONROOT, **LOCKED_DOWN))
+
+
+def test_roots_volume_moves_to_the_nonroot_tag_with_fs_group(create, volume):
+    first_run(create(DEFAULT, mounts={MOUNT_POINT: folder(volume, 0)}))
+    apply_fs_group(volume, container.USER_ID)
     later_run(create(NONROOT, **LOCKED_DOWN))
 
 

@@ -16,7 +16,6 @@ from garage_lite.core.wire.address import TcpAddress
 from garage_lite.system import SystemEntropy
 
 
-@explaining()
 def server(context: Context) -> int:
     """Run the node until it is stopped. Without a configuration file, run a single node with
     defaults."""
@@ -35,6 +34,7 @@ def server(context: Context) -> int:
     return status
 
 
+@explaining()
 def _serve(context: Context) -> int:
     single_node = context.values["single_node"]
     default_key, default_bucket = _defaults(context)

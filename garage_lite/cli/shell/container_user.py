@@ -168,7 +168,7 @@ def _denied_path(error: BaseException | None) -> str | None:
     while error is not None:
         if isinstance(error, PermissionError) and error.filename:
             return os.path.abspath(str(error.filename))
-        error = error.__cause__
+        error = error.__cause__ or error.__context__
     return None
 
 
