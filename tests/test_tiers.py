@@ -74,6 +74,9 @@ def small_suite(tmp_path):
     for file in (ROOT / "tests").glob("*.py"):
         if not file.name.startswith("test_"):
             shutil.copy(file, tmp_path / "tests")
+    shutil.copytree(ROOT / "tests/cluster/delay", tmp_path / "tests/cluster/delay")
+    for name in ("__init__.py", "peer_delay.py"):
+        shutil.copy(ROOT / "tests/cluster" / name, tmp_path / "tests/cluster")
     cases = (f'pytest.param("{name}", marks=pytest.mark.tier("{name}"))' for name in tiers.RULES)
     (tmp_path / "tests" / "test_all.py").write_text(
         f"import pytest\n@pytest.mark.parametrize('tier', [{', '.join(cases)}])\n"
@@ -110,7 +113,6 @@ def test_a_marker_that_no_run_would_select_is_refused(small_suite, name):
 
 @pytest.mark.tier("medium")
 def test_a_long_run_ends_with_the_times_and_the_failures(small_suite, monkeypatch, capfd):
-    (small_suite / "tests" / "cluster").mkdir()
     (small_suite / "tests" / "cluster" / "test_fails.py").write_text(
         "def test_fails():\n    raise OSError('the\\ncause')\n"
     )

@@ -103,7 +103,10 @@ def on_site(seconds, *, replica=False):
                 if node.is_up:
                     await node.stop()
 
-        return lambda: run(main(), 7)
+        def simulated():
+            run(main(), 7)
+
+        return simulated
 
     return decorate
 

@@ -32,6 +32,7 @@ FOR_THREADS: Final = {
     "disk.pack.store",
     "health.conditions",
     "heap",
+    "optional",
     "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",
