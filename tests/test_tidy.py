@@ -443,6 +443,27 @@ def test_tests_have_no_polling_loops_of_their_own() -> None:
     assert not bad
 
 
+MAY_SKIP_IN_CI = {
+    "tests/requirements.py",
+    "tests/core/net/mesh/test_mesh_failures.py",  # without IPv6
+    "tests/core/test_paxos_model.py",  # by BALLOT_SEED
+    "tests/fuzz/test_fuzz.py",  # where atheris has no wheel
+    "tests/test_system.py",  # without glibc
+}
+
+
+def test_tests_are_skipped_only_outside_ci() -> None:
+    """A test that lacks a program or a privilege uses tests/requirements.py."""
+    skipping = {
+        str(path.relative_to(ROOT))
+        for path, tree in parsed("tests")
+        for node in nodes(tree)
+        if isinstance(node, ast.Attribute) and node.attr in ("skip", "skipif", "importorskip")
+        if ast.unparse(node.value) in ("pytest", "pytest.mark")
+    }
+    assert skipping == MAY_SKIP_IN_CI
+
+
 def test_every_module_says_what_it_is() -> None:
     silent = [
         str(path.relative_to(ROOT))

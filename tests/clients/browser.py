@@ -13,8 +13,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.clients.conftest import Site, need
+from tests.clients.conftest import Site
 from tests.process import NodeProcess, free_ports
+from tests.requirements import require_programs
 from tests.waiting import until
 
 DONE_SECONDS_MAX = 60
@@ -71,7 +72,7 @@ def in_chromium(
     node: WebNode, s3: Any, bucket: str, page: Path, given: Mapping[str, Any], home: Path
 ) -> dict[str, Any]:
     """Load `page` in Chromium and return its report. `given` replaces GIVEN in the page."""
-    need("chromium")
+    require_programs("chromium")
     report = {"Bucket": bucket, "Key": REPORT}
     told = {**given, "report": s3.generate_presigned_url("put_object", report)}
     html = page.read_text().replace("GIVEN", json.dumps(told))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import os
 import random
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -16,7 +15,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.process import CLIENT_PATH, REGION, Key, NodeProcess, client_environment
+from tests.process import REGION, Key, NodeProcess, client_environment
 
 
 @dataclass(frozen=True)
@@ -104,17 +103,6 @@ def run(site: Site, tmp_path: Path) -> Run:
         return done.stdout
 
     return call
-
-
-def need(*commands: str) -> None:
-    """Require client programs. If one is missing, fail in CI and skip the test elsewhere."""
-    missing = [command for command in commands if shutil.which(command, path=CLIENT_PATH) is None]
-    if not missing:
-        return
-    reason = f"not installed: {', '.join(missing)}; README's test command installs it as root"
-    if os.environ.get("CI"):
-        pytest.fail(reason)
-    pytest.skip(reason)
 
 
 def content(size: int, seed: int = 0) -> bytes:

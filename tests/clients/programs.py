@@ -5,8 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.clients.conftest import need
-from tests.requirements import unavailable
+from tests.requirements import require_programs, unavailable
 
 ROOT = Path(__file__).parent.parent.parent
 APPLICATIONS = ROOT / ".venv-applications" / "bin"
@@ -31,7 +30,7 @@ def _installed(path: Path) -> str:
 
 def need_fuse() -> None:
     """Require s3fs, and /dev/fuse, which some sandboxes lack."""
-    need("s3fs", "fusermount3")
+    require_programs("s3fs", "fusermount3")
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
     except OSError as error:

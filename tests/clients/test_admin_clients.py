@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conftest import Run, need
+from tests.clients.conftest import Run
 from tests.clients.programs import generator
 from tests.process import NodeProcess
-from tests.requirements import unavailable
+from tests.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -63,7 +63,7 @@ def test_the_client_that_openapi_python_client_makes(
 def test_the_types_that_openapi_typescript_makes(
     run: Run, url: str, document: Path, tmp_path: Path
 ) -> None:
-    need("node")
+    require_programs("node")
     modules = HERE / "node" / "node_modules"
     if not (modules / "openapi-typescript").exists():
         unavailable("openapi-typescript is not installed; README's test command installs it")

@@ -12,10 +12,10 @@ import pytest
 import yaml
 
 from tests.clients.browser import WebNode, in_chromium, web_site
-from tests.clients.conftest import Run, Site, boto_client, content, need
+from tests.clients.conftest import Run, Site, boto_client, content
 from tests.clients.pages import ours, shown
 from tests.host_network import stable_addresses
-from tests.requirements import unavailable
+from tests.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -65,7 +65,7 @@ def test_what_a_page_begins_with(node: WebNode, page: str) -> None:
 
 
 def need_sdk() -> None:
-    need("node")
+    require_programs("node")
     if not (NODE / "node_modules").exists():
         unavailable("the SDK is not installed; README's test command installs it")
 
@@ -76,7 +76,7 @@ def video(
 ) -> bytes:
     """Configure PeerTube's storage as the manual says, upload a video, and return its content."""
     need_sdk()
-    need("aws")
+    require_programs("aws")
     names = {"peertube-videos": bucket}
     storage = yaml.safe_load(ours(shown("peertube", "yaml"), site, names))["object_storage"]
     (tmp_path / "config.json").write_text(json.dumps(storage))

@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from tests.clients.conftest import Run, Site, content, need
+from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
 from tests.process import CLIENT_PATH
-from tests.requirements import unavailable
+from tests.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -56,7 +56,7 @@ def port_80(site: Site) -> Iterator[str]:
 def test_git_annex(
     run: Run, site: Site, s3: Any, bucket: str, port_80: str, tmp_path: Path
 ) -> None:
-    need("git")
+    require_programs("git")
     path = f"{Path(application('git-annex')).parent}:{CLIENT_PATH}"
     repository = tmp_path / "repository"
     repository.mkdir()

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conftest import Run, need
-from tests.requirements import unavailable
+from tests.clients.conftest import Run
+from tests.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -15,7 +15,7 @@ HERE = Path(__file__).parent / "node"
 
 
 def test_javascript_sdk_round_trip(run: Run, bucket: str) -> None:
-    need("node")
+    require_programs("node")
     if not (HERE / "node_modules").exists():
         unavailable("the SDK is not installed; README's test command installs it")
     run("node", HERE / "roundtrip.mjs", bucket)

@@ -15,9 +15,10 @@ from datetime import UTC, datetime
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.clients.conftest import Site, boto_client, content, need
+from tests.clients.conftest import Site, boto_client, content
 from tests.process import PROGRAM, NodeProcess, client_environment
 from tests.release.features import REMOTE_KEY, remote_server
+from tests.requirements import require_programs
 from tests.services.backup.machine import MANUAL
 from tests.services.provisioning.minio_requests import archive, iam_parts
 
@@ -118,7 +119,7 @@ class Shell:
 
 @pytest.fixture
 def shell(elsewhere, tmp_path):
-    need("aws")
+    require_programs("aws")
     node = NodeProcess(tmp_path)
     node.start()
     try:

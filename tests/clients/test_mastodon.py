@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conftest import Run, Site, content, need
+from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
+from tests.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -15,7 +16,7 @@ SCRIPT = Path(__file__).parent / "scripts" / "mastodon.rb"
 
 
 def test_mastodon(run: Run, site: Site, s3, bucket: str, tmp_path: Path) -> None:
-    need("ruby")
+    require_programs("ruby")
     acls_on = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
     s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=acls_on)
     media = tmp_path / "media"

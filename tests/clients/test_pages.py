@@ -16,10 +16,11 @@ from typing import Any
 
 import pytest
 
-from tests.clients.conftest import Run, Site, content, files_of, need
+from tests.clients.conftest import Run, Site, content, files_of
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application, need_fuse
 from tests.process import client_environment, free_ports
+from tests.requirements import require_programs
 from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
@@ -35,7 +36,7 @@ def keys_of(s3: Any, bucket: str) -> list[str]:
 def test_rclone(
     run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_path: Path, version: str
 ) -> None:
-    need("rclone")
+    require_programs("rclone")
     program = "rclone" if version == "1.60" else application("rclone")
     assert run(program, "version").startswith(f"rclone v{version}")
     config = tmp_path / "rclone.conf"
@@ -54,7 +55,7 @@ def test_rclone(
 
 
 def test_restic(run: Run, site: Site, bucket: str, tree: Path) -> None:
-    need("restic")
+    require_programs("restic")
     places = {"/backups/": f"/{bucket}/", "/home": str(tree)}
     set_up, back_up = shown("restic", "sh"), shown("restic", "sh", 1)
     run("sh", "-ec", ours(set_up + back_up + "echo more > /home/more\n" + back_up, site, places))
@@ -76,7 +77,7 @@ def test_s3fs(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> Non
 
 
 def test_duplicity(run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_path: Path) -> None:
-    need("duplicity")
+    require_programs("duplicity")
     places = {"s3://backups/": f"s3://{bucket}/", "/home": str(tree)}
     script = ours(shown("duplicity", "sh"), site, places)
     run("sh", "-ec", script)
@@ -155,7 +156,7 @@ def responds(url):
 
 @pytest.fixture
 def registry(site: Site, bucket: str, tmp_path: Path) -> Iterator[str]:
-    need("docker-registry")
+    require_programs("docker-registry")
     (port,) = free_ports(1)
     config = tmp_path / "registry.yml"
     places = {"127.0.0.1:5000": f"127.0.0.1:{port}", "bucket: images": f"bucket: {bucket}"}

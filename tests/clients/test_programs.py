@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.clients.conftest import NAMES, Run, Site, content, files_of, need
+from tests.clients.conftest import NAMES, Run, Site, content, files_of
+from tests.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -27,7 +28,7 @@ def keys_of(s3: Any, bucket: str, prefix: str = "") -> list[str]:
 def test_aws_copies_syncs_moves_and_removes(
     run: Run, s3: Any, bucket: str, tree: Path, tmp_path: Path
 ) -> None:
-    need("aws")
+    require_programs("aws")
     big = tmp_path / "big"
     big.write_bytes(content(20 * MIB, 7))
     run("aws", "s3", "cp", "--quiet", big, f"s3://{bucket}/big")  # in parts of 8 MiB
@@ -47,7 +48,7 @@ def test_aws_copies_syncs_moves_and_removes(
 
 @pytest.mark.tier("standard")
 def test_aws_s3api(run: Run, bucket: str, tmp_path: Path) -> None:
-    need("aws")
+    require_programs("aws")
     source = tmp_path / "source"
     source.write_bytes(content(4000))
     where = ("--bucket", bucket, "--key", "a key")
@@ -72,7 +73,7 @@ def test_aws_s3api(run: Run, bucket: str, tmp_path: Path) -> None:
 
 @pytest.fixture
 def rclone(run: Run, site: Site) -> Run:
-    need("rclone")
+    require_programs("rclone")
     settings = {
         "RCLONE_CONFIG": "/dev/null",
         "RCLONE_CONFIG_GL_TYPE": "s3",
@@ -123,7 +124,7 @@ def test_rclone_sends_a_big_file_in_parts(rclone: Run, bucket: str, tmp_path: Pa
 def test_restic_backs_up_and_restores(
     run: Run, site: Site, bucket: str, tree: Path, tmp_path: Path
 ) -> None:
-    need("restic")
+    require_programs("restic")
 
     def restic(*words: str | Path) -> str:
         return run(
@@ -151,7 +152,7 @@ def test_restic_backs_up_and_restores(
 def test_s3cmd_puts_gets_syncs_and_deletes(
     run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_path: Path
 ) -> None:
-    need("s3cmd")
+    require_programs("s3cmd")
     config = tmp_path / "s3cfg"
     config.write_text(
         "[default]\n"

@@ -21,9 +21,10 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.clients.conftest import content, need
+from tests.clients.conftest import content
 from tests.clients.pages import shown
 from tests.process import REGION, NodeProcess, free_ports
+from tests.requirements import require_programs
 from tests.sigv4 import Signer
 from tests.waiting import until
 
@@ -172,7 +173,7 @@ def configured_node(directory, port, web_port):
 
 @pytest.fixture(scope="module", params=PROXIES)
 def behind(request, tmp_path_factory):
-    need(request.param)
+    require_programs(request.param)
     directory = tmp_path_factory.mktemp(request.param)
     port, web_port = free_ports(2)
     node = configured_node(directory, port, web_port)

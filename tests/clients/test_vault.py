@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conftest import boto_client, content, files_of, need
+from tests.clients.conftest import boto_client, content, files_of
 from tests.clients.pages import ACCESS_KEY, shown
 from tests.clients.vault import attack, follow, node, site
+from tests.requirements import require_programs
 
 __all__ = ["node", "site"]
 
@@ -18,7 +19,7 @@ pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
 
 def test_restic_survives_the_theft_of_the_vault_key(node, site, run, tree: Path, tmp_path):
-    need("restic")
+    require_programs("restic")
     repository = {
         "RESTIC_REPOSITORY": f"s3:{site.endpoint}/backups/laptop",
         "RESTIC_PASSWORD": "correct horse",

@@ -9,10 +9,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.clients.conftest import Site, boto_client, content, files_of, need
+from tests.clients.conftest import Site, boto_client, content, files_of
 from tests.clients.vault import follow, node, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.small_nodes import nodes_on_small_disks
+from tests.requirements import require_programs
 from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(400)]
@@ -78,7 +79,7 @@ def test_a_full_encrypted_vault_is_restored(tmp_path, count, bound):
 
 
 def test_rclone_downloads_the_earlier_state_with_a_vault_key(site, run, tmp_path):  # noqa: F811
-    need("rclone")
+    require_programs("rclone")
     with closing(boto_client(site)) as s3:
         s3.put_object(Bucket="backups", Key="file", Body=b"good")
         before = datetime.now(UTC).isoformat()

@@ -8,13 +8,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.clients.conftest import boto_client, content, files_of, need
+from tests.clients.conftest import boto_client, content, files_of
 from tests.clients.pages import ACCESS_KEY, shown
 from tests.clients.vault import attack, follow, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.power import disk
 from tests.durability.small_disk import free_bytes
 from tests.process import NodeProcess
+from tests.requirements import require_programs
 from tests.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
@@ -38,7 +39,7 @@ def node(tmp_path):
 
 @pytest.mark.parametrize("with_content", [True, False], ids=["parts", "markers"])
 def test_recovery_after_the_key_filled_the_disk(node, site, run, tree, tmp_path, with_content):  # noqa: F811
-    need("restic")
+    require_programs("restic")
     settings = {
         "RESTIC_REPOSITORY": f"s3:{site.endpoint}/backups/laptop",
         "RESTIC_PASSWORD": "correct horse",

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.cluster.machines import Machine, connect_host
+from tests.cluster.machines import Machine, connect_host, require_namespaces
 from tests.waiting import until
 
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
@@ -122,6 +122,7 @@ def homes(
     Machines that are not `cabled` have no link to the test, so this machine's addresses stay as
     they are.
     """
+    require_namespaces()
     mark = f"glh{os.getpid()}x{next(_HOMES)}"
     box, router, friend = names = [f"{mark}{kind}" for kind in ("b", "r", "f")]
     with ExitStack() as undo:

@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from tests.host_network import changing_addresses
+from tests.requirements import unavailable
 
 _CLUSTERS = itertools.count()
 
@@ -52,6 +53,11 @@ def can_make_namespaces() -> bool:
     return True
 
 
+def require_namespaces() -> None:
+    if not can_make_namespaces():
+        unavailable("needs root and network namespaces")
+
+
 @contextmanager
 def machines(count: int) -> Iterator[list[Machine]]:
     """Provide `count` machines: network namespaces if possible, otherwise loopback."""
@@ -75,6 +81,7 @@ def home_network(count: int) -> Iterator[list[Machine]]:
 
     This machine's addresses do not change, which would make running browsers abort their requests.
     """
+    require_namespaces()
     mark = f"gll{os.getpid()}x{next(_CLUSTERS)}"
     switch, *names = (f"{mark}n{number}" for number in range(count + 1))
     with ExitStack() as undo:

@@ -17,16 +17,13 @@ import pytest
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import BotoClient, Client, RcloneClient
 from tests.cluster.load import BUCKET, Values, Worker, ask, read_all
-from tests.cluster.machines import can_make_namespaces
+from tests.cluster.machines import require_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
 from tests.sim.harness.checkers import not_linearizable
 from tests.sim.harness.history import Outcome
 
-pytestmark = [
-    pytest.mark.clients,
-    pytest.mark.skipif(not can_make_namespaces(), reason="needs root and network namespaces"),
-]
+pytestmark = pytest.mark.clients
 
 TROUBLE_SECONDS = float(os.environ.get("CLUSTER_SECONDS", "2.5"))
 SETTLED_SECONDS = 120
@@ -139,6 +136,7 @@ def is_catching_up(node):
 
 @pytest.mark.timeout(600)
 def test_a_node_is_killed_cut_filled_up_and_replaced(tmp_path: Path) -> None:
+    require_namespaces()
     with process_cluster(tmp_path, count=4) as cluster:
         first, second, third, spare = cluster.nodes
         with small_disk(third.directory / "data", DISK_MIB):
@@ -160,6 +158,7 @@ def test_a_node_is_killed_cut_filled_up_and_replaced(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_two_of_three_accept_no_connection(tmp_path: Path) -> None:
     """The two relay through the third. While it is down, requests fail but no data is lost."""
+    require_namespaces()
     with process_cluster(tmp_path, deaf=(1, 2)) as cluster:
         cluster.start()
         relaying, second, third = cluster.nodes

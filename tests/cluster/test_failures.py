@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.clients.conftest import need
 from tests.cluster.admin_api import call, is_recovering
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
@@ -22,6 +21,7 @@ from tests.cluster.processes import (
     ProcessCluster,
     process_cluster,
 )
+from tests.requirements import require_programs
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
 MOVED_SECONDS_MAX = 180
@@ -131,7 +131,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
 @pytest.mark.parametrize("cluster", [3], indirect=True)
 def test_a_clock_is_wrong_until_it_is_set(cluster: ProcessCluster, tmp_path: Path) -> None:
     """Simulates a board without a clock battery, or one whose owner entered the wrong date."""
-    need("faketime")
+    require_programs("faketime")
     first, _, wrong = cluster.nodes
     clock = tmp_path / "clock"
     clock.write_text("+30h\n")

@@ -13,7 +13,6 @@ import pytest
 
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.pairing.invitation import decode
-from tests.clients.conftest import need
 from tests.cluster.home_router import (
     GATEWAY,
     INSIDE6,
@@ -22,16 +21,14 @@ from tests.cluster.home_router import (
     UPNP_ONLY,
     homes,
 )
-from tests.cluster.machines import Machine, can_make_namespaces
+from tests.cluster.machines import Machine
 from tests.process import NodeProcess
+from tests.requirements import require_programs
 from tests.waiting import until
 
 PORT = 3901
 
-pytestmark = [
-    pytest.mark.timeout(300),
-    pytest.mark.skipif(not can_make_namespaces(), reason="needs root and network namespaces"),
-]
+pytestmark = pytest.mark.timeout(300)
 
 
 def is_let_in(machine: Machine, port: int, host: str = OUTSIDE) -> bool:
@@ -76,7 +73,7 @@ class HomeNode(NodeProcess):
 @contextmanager
 def two_homes(tmp_path, monkeypatch, protocols, *, ipv6=False):
     """Yield the homes, and a node in each that is not started yet."""
-    need("nft", "miniupnpd", "upnpc")
+    require_programs("nft", "miniupnpd", "upnpc")
     monkeypatch.delenv("GARAGE_LITE_ROUTER")
     with homes(tmp_path, protocols, ipv6=ipv6, cabled=False) as places:
         box, friend = HomeNode(tmp_path / "b", places.box), HomeNode(tmp_path / "f", places.friend)

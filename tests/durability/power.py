@@ -19,10 +19,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-import pytest
-
 from selftest import family
 from tests.process import NodeProcess
+from tests.requirements import require_root, unavailable
 
 SHUTDOWN: Final = 0x8004587D
 WITHOUT_FLUSH: Final = struct.pack("I", 2)
@@ -88,8 +87,7 @@ def disk(file: Path, directory: Path, mib: int, kind: str = "ext4") -> Iterator[
 
     Only ext4 can lose power.
     """
-    if os.geteuid() != 0:
-        pytest.skip("a disk can be mounted by root alone")
+    require_root("mount a disk")
     directory.mkdir()
     with file.open("wb") as content:
         content.truncate(mib << 20)
@@ -98,7 +96,7 @@ def disk(file: Path, directory: Path, mib: int, kind: str = "ext4") -> Iterator[
     made = Disk(file, directory)
     with own_mounts():
         if not made.mount():
-            pytest.skip("this machine mounts no disks of its own")
+            unavailable("this machine mounts no disks of its own")
         try:
             yield made
         finally:

@@ -8,10 +8,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
-from tests.clients.conftest import need
 from tests.durability.power import own_mounts
+from tests.requirements import require_programs, unavailable
 
 PAGE = 4096
 _FUSE_DISKS = {
@@ -27,7 +25,7 @@ def small_disk(directory: Path, mib: int) -> Iterator[Path]:
     options = f"size={mib}m,mode=0700"
     mount = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(directory)]
     if os.geteuid() != 0 or subprocess.run(mount, capture_output=True).returncode != 0:
-        pytest.skip("a small disk can be mounted by root alone")
+        unavailable("only root can mount a small disk")
     try:
         yield directory
     finally:
@@ -53,8 +51,8 @@ def fuse_disk(file: Path, directory: Path, mib: int, kind: str = "exFAT") -> Ite
     """Mount an exFAT or NTFS disk, which has no holes and no modes."""
     make, mount = _FUSE_DISKS[kind]
     if os.geteuid() != 0 or not os.path.exists("/dev/fuse"):
-        pytest.skip(f"{kind} can be mounted only by root, with FUSE")
-    need(make[0], mount[0])
+        unavailable(f"{kind} can be mounted only by root, with FUSE")
+    require_programs(make[0], mount[0])
     directory.mkdir()
     with file.open("wb") as content:
         content.truncate(mib << 20)
@@ -62,10 +60,10 @@ def fuse_disk(file: Path, directory: Path, mib: int, kind: str = "exFAT") -> Ite
     with own_mounts(), contextlib.ExitStack() as stack:
         attached = subprocess.run(["losetup", "-f", "--show", file], capture_output=True, text=True)
         if attached.returncode:
-            pytest.skip("this machine has no loop devices")
+            unavailable("this machine has no loop devices")
         device = attached.stdout.strip()
         stack.callback(subprocess.run, ["losetup", "-d", device], check=True)
         if subprocess.run([*mount, device, directory], capture_output=True).returncode:
-            pytest.skip("this machine mounts no FUSE file systems")
+            unavailable("this machine mounts no FUSE file systems")
         stack.callback(subprocess.run, ["umount", directory], check=True)
         yield

@@ -23,6 +23,7 @@ from tests.durability.doctor import SMALL, doctor, served
 from tests.durability.load import ValidStates, Writer
 from tests.durability.small_disk import small_disk
 from tests.process import NodeProcess
+from tests.requirements import require_root
 from tests.stored_blocks import stored_blocks
 
 KILLS = 5
@@ -157,8 +158,8 @@ def test_a_node_that_does_not_start_names_the_doctor(node: NodeProcess) -> None:
     assert served(node, key) == {}
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_a_repair_by_root_leaves_the_files_to_their_owner(node: NodeProcess) -> None:
+    require_root("give files away")
     start_with_bucket(node)
     node.kill()
     meta = node.directory / "meta"

@@ -13,7 +13,6 @@ import pytest
 from garage_lite.core.block.space import is_low
 from garage_lite.core.disk.pack.workspace import RESERVE_MIB
 from tests import process
-from tests.clients.conftest import need
 from tests.durability.crashes import connect, start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
 from tests.durability.power import cut_power, disk
@@ -21,6 +20,7 @@ from tests.durability.small_disk import fill_up, free_bytes, fuse_disk, small_di
 from tests.process import NodeProcess
 from tests.release.nodes import program
 from tests.release.released_code import extract_release
+from tests.requirements import require_programs
 from tests.stored_blocks import pack_bytes, pack_files, single_files
 from tests.waiting import until
 
@@ -96,7 +96,7 @@ def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
 @contextlib.contextmanager
 def node_with_disk(kind, tmp_path, *, with_metadata):
     """Provide a stopped node with its blocks on a disk of the least size that XFS accepts."""
-    need(f"mkfs.{kind}")
+    require_programs(f"mkfs.{kind}")
     root = tmp_path / "node"
     if not with_metadata:
         root.mkdir()

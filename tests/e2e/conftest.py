@@ -11,9 +11,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
-from tests.clients.conftest import Site, boto_client, need
+from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
 from tests.process import NodeProcess
+from tests.requirements import require_programs
 
 TEST_SECONDS_MAX = 300
 
@@ -85,7 +86,7 @@ def browser() -> Iterator[Browser]:
     Playwright keeps an event loop running while it is open, which would conflict with the event
     loops of tests in other modules.
     """
-    need("chromium")
+    require_programs("chromium")
     with sync_playwright() as playwright:
         found = launch(playwright)
         yield found

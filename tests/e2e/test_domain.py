@@ -8,9 +8,9 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from tests.clients.conftest import need
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
+from tests.requirements import require_programs
 from tests.services.certificates.pebble import DOMAIN, Pebble, PublicNode, fetch, is_listening
 
 ORDER_MS = 120_000
@@ -34,7 +34,7 @@ class Box(PublicNode, ConsoleNode):
 
 @pytest.fixture
 def box(tmp_path, monkeypatch):
-    need("lego", "pebble")
+    require_programs("lego", "pebble")
     monkeypatch.setenv("GARAGE_LITE_LEGO", shutil.which("lego"))
     node = Box(tmp_path)
     node.start()

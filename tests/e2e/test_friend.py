@@ -8,9 +8,7 @@ from contextlib import ExitStack, closing
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from tests.clients.conftest import need
 from tests.cluster.home_router import homes
-from tests.cluster.machines import can_make_namespaces
 from tests.e2e.backup_pages import SLOW, press
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
 from tests.e2e.default_boxes import (
@@ -24,11 +22,8 @@ from tests.e2e.default_boxes import (
     set_up,
     upload,
 )
+from tests.requirements import require_programs
 from tests.tiers import ROOT
-
-pytestmark = pytest.mark.skipif(
-    not can_make_namespaces(), reason="needs root and network namespaces"
-)
 
 FILE = "marker-in-a-name.bin"
 WIPE = """
@@ -133,7 +128,7 @@ def invite(host):
 
 @pytest.mark.timeout(900)
 def test_a_box_is_restored_from_a_friend_after_a_wipe(tmp_path, monkeypatch):
-    need("chromium", "miniupnpd", "nft")
+    require_programs("chromium", "miniupnpd", "nft")
     monkeypatch.delenv("GARAGE_LITE_ROUTER")
     with (
         homes(tmp_path, cabled=False) as both,

@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
-from tests.clients.conftest import need
-from tests.cluster.machines import Machine, can_make_namespaces, home_network
+from tests.cluster.machines import Machine, home_network
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
 from tests.e2e.default_boxes import (
     CONTENT,
@@ -31,10 +30,7 @@ from tests.e2e.default_boxes import (
     t,
     upload,
 )
-
-pytestmark = pytest.mark.skipif(
-    not can_make_namespaces(), reason="needs root and network namespaces"
-)
+from tests.requirements import require_programs
 
 SPARE_NAME = "garage-4.local"
 
@@ -42,7 +38,7 @@ SPARE_NAME = "garage-4.local"
 @pytest.fixture
 def network() -> Iterator[list[Machine]]:
     """Provide the owner's computer and four more machines."""
-    need("chromium")
+    require_programs("chromium")
     with home_network(5) as found:
         yield found
 

@@ -2,8 +2,6 @@
 
 import compileall
 import io
-import os
-import shutil
 import subprocess
 import tarfile
 
@@ -11,17 +9,16 @@ import pytest
 
 from tests.release.archives import RELEASES, extract
 from tests.release.nodes import ROOT
+from tests.requirements import require_programs, unavailable
 
 
 def extract_release(commit, directory, paths=("garage_lite",)):
     """Return a new subdirectory with these paths of a release, taken from the git history."""
     git = ["git", "-C", str(ROOT)]
-    give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
-    if shutil.which("git") is None:
-        give_up(f"git is needed to get the code of {commit}, and is not installed")
+    require_programs("git")
     found = subprocess.run([*git, "cat-file", "-e", f"{commit}^{{commit}}"], capture_output=True)
     if found.returncode:
-        give_up(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
+        unavailable(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
     data = subprocess.check_output([*git, "archive", commit, *paths])
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
         extract(archive, directory / commit)
