@@ -13,6 +13,7 @@ import pytest
 from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.privileged.disks import Disks, Owner
 from garage_lite.privileged.protocol import Refused
+from tests.requirements import require_programs
 
 SIZE = 64 * 2**20
 DEVICE = "/dev/sda"
@@ -26,6 +27,7 @@ class FileDisk(LocalSystem):
     """
 
     def __init__(self, image: Path) -> None:
+        require_programs("blkid", "mkfs.ext4", "wipefs")
         self.image, self.units = image, dict[str, str]()
         with image.open("wb") as file:
             file.truncate(SIZE)
