@@ -191,6 +191,8 @@ SELECTION: Final = (
     "tests/core/disk/pack/test_crashes.py::test_a_power_cut_at_any_point_loses_nothing_acknowledged",
     "tests/services/backup/test_power_cuts.py::test_a_cut_first_run_leaves_nothing_or_the_new_state",
     # cluster
+    "tests/cluster/test_agreement.py::test_messages_are_delayed",
+    "tests/cluster/test_agreement.py::test_a_replica_that_missed_writes_has_them_after_settle[cd694862]",
     "tests/cluster/test_linearizability.py",
     "tests/cluster/test_operations.py::test_a_dead_node_is_replaced",
     "tests/cluster/test_processes.py::test_all_are_killed_at_once",
@@ -206,7 +208,12 @@ SELECTION: Final = (
     "tests/durability/test_full_disk.py::test_a_node_on_a_full_disk",
     "tests/durability/test_full_disk_accounts.py",
     "tests/durability/test_power_cut.py",
+    "tests/durability/test_volumes.py::test_everything_that_writes_files[exFAT]",
+    "tests/durability/test_volumes.py::test_everything_that_writes_files[NAS]",
+    "tests/durability/test_volumes.py::test_modes_that_a_platform_has_changed",
     # slow
+    "tests/server/test_doctor_lag.py",
+    "tests/test_sparse_python.py",
     "tests/fuzz/test_fuzz.py",
     "tests/services/backup/test_released_data.py",
     "tests/services/certificates/test_pebble.py::test_http_01_on_a_box",
