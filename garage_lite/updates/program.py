@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, NamedTuple
 
+from garage_lite.core.disk.fs.attributes import give_to, set_mode
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import UpdateLacksSpace, UpdateRefused
 from garage_lite.updates.install import Installation
@@ -109,8 +110,8 @@ def installation_of(program: str) -> Installation:
     def make_executable(path: str) -> None:
         program_stat = os.stat(program)
         if os.geteuid() == 0:
-            os.chown(path, program_stat.st_uid, program_stat.st_gid)
-        os.chmod(path, program_stat.st_mode & 0o777)
+            give_to(path, program_stat.st_uid, program_stat.st_gid)
+        set_mode(path, program_stat.st_mode & 0o777)
 
     return Installation(LocalFiles(), program, make_executable)
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ConfigError
 from garage_lite.system import SystemEntropy
@@ -69,7 +70,7 @@ def reset_admin(context: Context) -> None:
     try:
         replace_whole(LocalFiles(), directory, RESET_NAME, f"{code}\n".encode())
         owner = os.stat(directory)
-        os.chown(f"{directory}/{RESET_NAME}", owner.st_uid, owner.st_gid)
+        give_to(f"{directory}/{RESET_NAME}", owner.st_uid, owner.st_gid)
     except OSError as error:
         raise CommandFailed(f"can't write to {directory}: {error.strerror}") from error
     print(f"Open the console and set a new password with this code: {code}")

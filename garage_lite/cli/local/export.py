@@ -118,6 +118,12 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
             raise CommandFailed(f"cannot write to {path}: {error.strerror}\n{_RESUME}") from error
         except GarageLiteError as error:
             raise CommandFailed(f"{error.message}\n{_RESUME}") from error
+        if folder.lacks_dates:
+            output.line(
+                f"WARNING: The dates of the files in {path} could not be set, so they show the time"
+                " of the export. The manifest has the objects' dates. On exFAT or FAT, only root"
+                " and the user for whom the disk is mounted (uid=) can set dates."
+            )
         return exporter.totals
 
 

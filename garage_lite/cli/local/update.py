@@ -9,6 +9,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.system import SystemClock, pause
 from garage_lite.updates.install import Installation
@@ -61,7 +62,7 @@ def update(context: Context) -> None:
             )
             return
         if os.geteuid() == 0:
-            os.chown(installation.record_path, node.user, -1)
+            give_to(installation.record_path, node.user, -1)
         os.kill(node.process, RESTART_SIGNAL)
         print(f"The node is restarting as version {version} ...", flush=True)
         _await_outcome(installation, version)

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
+from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.lock import locked, try_lock
@@ -92,7 +93,7 @@ class Host:
 
     def give(self, path: str, user: User, *, recursive: bool) -> None:
         """Change the owner of a file or directory. Links inside a directory are not followed."""
-        os.chown(path, *user)
+        give_to(path, *user)
         if recursive:
             _give_below(self.resolve(path), user)
 
@@ -120,7 +121,7 @@ def _give_below(top: str, user: User, only: Sequence[str] | None = None) -> None
             chosen = entries if only is None or path != top else set(entries).intersection(only)
             entries[:] = [name for name in chosen if not is_system_entry(name)]
         for name in (*directories, *names):
-            os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
+            give_to(name, *user, dir_fd=descriptor, follow_symlinks=False)
 
 
 def parent_of(path: str) -> str:

@@ -31,6 +31,7 @@ from blake3 import blake3
 
 from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.attributes import set_date_if_allowed
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import NOT_EMPTY_ERRNOS, is_foreign, is_system_entry
 from garage_lite.core.disk.fs.lock import try_lock
@@ -47,7 +48,7 @@ _JOURNAL: Final = "journal.jsonl"
 _PREVIOUS: Final = "previous.jsonl"
 _LINE_BYTES_MAX: Final = 16 << 20
 _COARSE_TIME_NS: Final = 10_000_000
-_TIME_ERROR_NS_MAX: Final = 2_000_000_000
+_TIME_ERROR_MS_MAX: Final = 2000
 """FAT stores times in steps of 2 s, and exFAT in steps of 10 ms."""
 
 
@@ -66,6 +67,8 @@ class Folder:
     """An open export folder, locked against other exports. Create it with `open_folder`."""
 
     def __init__(self, root: int, state: int, stack: contextlib.ExitStack) -> None:
+        self.lacks_dates = False
+        """Whether a file of this run did not get its object's date."""
         self._state = state
         self._temporary = open_directory(state, "tmp", create=True)
         stack.callback(os.close, self._temporary)
@@ -129,9 +132,7 @@ class Folder:
         found = None if record["path"].endswith("/") else self._tree.stat(record["path"])
         if found is None or not stat.S_ISREG(found.st_mode) or found.st_size != record["size"]:
             return False
-        error_ns: int = abs(found.st_mtime_ns - manifest.file_time_ms(record) * 1_000_000)
-        is_coarse = found.st_mtime_ns % _COARSE_TIME_NS == 0
-        return error_ns <= (_TIME_ERROR_NS_MAX if is_coarse else 0)
+        return _has_date(found, manifest.file_time_ms(record))
 
     # --- temporary files
 
@@ -140,11 +141,18 @@ class Folder:
         return _open(self._temporary, _temporary_name(record), "xb", buffering=0)
 
     def seal(self, file: BinaryIO, record: Record) -> None:
-        """Give a complete temporary file its date, make it durable and close it."""
+        """Give a complete temporary file its date, make it durable and close it.
+
+        If the file system refuses or ignores the date, the record gets the one that the file has.
+        """
+        time_ms = manifest.file_time_ms(record)
         with file:
-            time_ns = manifest.file_time_ms(record) * 1_000_000
-            os.utime(file.fileno(), ns=(time_ns, time_ns))
+            set_date_if_allowed(file.fileno(), time_ms * 1_000_000)
             os.fsync(file.fileno())
+        found = os.stat(_temporary_name(record), dir_fd=self._temporary)
+        if not _has_date(found, time_ms):
+            record[manifest.FILE_TIME] = found.st_mtime_ns // 1_000_000
+            self.lacks_dates = True
 
     def discard(self, file: BinaryIO, record: Record) -> None:
         file.close()
@@ -300,6 +308,11 @@ def _records(file: BinaryIO) -> Iterator[tuple[bytes, Record]]:
     """Yield the lines of a manifest with their records, up to the first invalid one."""
     while (record := manifest.decode(line := file.readline(_LINE_BYTES_MAX))) is not None:
         yield line, record
+
+
+def _has_date(found: os.stat_result, time_ms: int) -> bool:
+    is_coarse = found.st_mtime_ns % _COARSE_TIME_NS == 0
+    return abs(found.st_mtime_ns // 1_000_000 - time_ms) <= (_TIME_ERROR_MS_MAX if is_coarse else 0)
 
 
 def _temporary_name(record: Record) -> str:

@@ -250,3 +250,26 @@ async def test_a_file_that_the_release_exported_with_the_upload_date_is_recogniz
     source.put("a", b"photo", 1, (("x-amz-meta-mtime", "1600000000"),))
     assert [(await export(source, tmp_path)).unchanged for _ in range(2)] == [1, 1]
     assert files(tmp_path) == {"a": b"photo"}
+
+
+@pytest.mark.parametrize("number", [errno.EPERM, errno.EOPNOTSUPP, None])
+async def test_a_disk_that_refuses_or_ignores_dates(tmp_path, monkeypatch, number):
+    def utime(*_, **__):
+        if number is not None:
+            raise OSError(number, os.strerror(number))
+
+    source = MemorySource(named("same", "overwritten", "edited"))
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "utime", utime)
+        with open_folder(str(tmp_path), BUCKET) as folder:
+            exporter = Exporter(source, folder, lambda record: None)
+            await exporter.run(bucket_record(source.bucket, "disks", False, 0))
+        assert folder.lacks_dates and exporter.totals.complete
+        assert (await export(source, tmp_path)).unchanged == 3
+    assert {record["modifiedMs"] for record in records(tmp_path)} == {MTIME_MS}
+    source.put("overwritten", b"new", 2)
+    (tmp_path / "edited").write_bytes(b"CONTENT OF EDITED")
+    os.utime(tmp_path / "edited", (1e9, 1e9))
+    assert (await export(source, tmp_path)).unchanged == 1
+    assert contents(tmp_path) == named("same", "edited") | {"overwritten": b"new"}
+    assert len(files(tmp_path)) == 4 and files(tmp_path)["edited"] == b"CONTENT OF EDITED"

@@ -3,6 +3,7 @@ node's storage formats.
 
     files          the production implementation of the `Files` port
     atomic         atomic replacement of small files, durable creation of directories
+    attributes     owners, modes and dates on disks that may not allow a change
     foreign        entries that other software creates in the node's directories
     causes         why a path can't be used, for the errors at a node's start
     lock           locks on a metadata directory and an export folder
