@@ -17,6 +17,7 @@ from tests.e2e.appliance import Appliance
 from tests.foreign_entries import litter
 from tests.process import Key, NodeProcess, without_secret
 from tests.requirements import require_programs, require_root
+from tests.services.backup.machine import Machine, examples
 from tests.sigv4 import Client, Signer
 from tests.volume_process import VolumeProcess
 from tests.waiting import until
@@ -129,6 +130,28 @@ def test_everything_that_writes_files(tmp_path, kind):
         box.start()
         box.check()
         box.stop()
+
+
+def test_the_manuals_copy_on_exfat_is_restored_for_the_nodes_user(tmp_path):
+    with mounted("exFAT", tmp_path) as disk, contextlib.ExitStack() as cleanup:
+        machine = Machine(tmp_path)
+        cleanup.callback(machine.kill)
+        machine.usb = disk
+        machine.set_up()
+        machine.call("PUT", "large", OBJECTS["large"])
+        meta, data = machine.directory / "meta", machine.directory / "data"
+        subprocess.run(["chown", "-R", str(OTHER_USER), meta, data], check=True)
+        machine.follow(*examples("backup.md", "A snapshot and a copy of the data directory"))
+        machine.stop()
+        for lost in (meta / "metalog", data):
+            lost.rename(tmp_path / f"old-{lost.name}")
+        *restore, start = examples("recovery.md", "A single node lost its metadata")[1]
+        machine.follow(restore)
+        for top in (meta / "metalog", data):
+            assert {path.stat().st_uid for path in (top, *top.rglob("*"))} == {OTHER_USER}
+            assert stat.S_IMODE(top.stat().st_mode) == 0o700
+        machine.follow([start])
+        assert machine.call("GET", "large") == OBJECTS["large"]
 
 
 def open_files(volume: Path) -> set[str]:

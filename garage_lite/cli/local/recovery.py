@@ -112,6 +112,7 @@ def _print_no_data(config: Config, adopted: Sequence[str]) -> None:
         target = shlex.quote(f"{config.metadata_dir}/metalog")
         print("\nTo go back to the newest metadata snapshot, run this and then start the node:")
         print(f"\n    cp -a {shlex.quote(str(snapshot))} {target}")
+        print(f"    chown -R --reference={shlex.quote(config.metadata_dir)} {target}")
     print("\nTo restore a backup, use `garage-lite backup restore DIR` with empty directories.")
 
 

@@ -11,12 +11,13 @@ import asyncio
 from datetime import UTC, datetime
 from typing import Final
 
+from garage_lite.core.disk.lsm.snapshot import DATED_NAMES
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 SNAPSHOTS_KEPT: Final = 2
-PRUNED_NAME_PATTERN: Final = "????-??-??T*Z"
+PRUNED_NAME_PATTERN: Final = DATED_NAMES
 """Name pattern of the snapshots that are pruned. A snapshot that the operator renames is kept."""
 POLL_SECONDS: Final = 60.0
 _JITTER_DIVISOR: Final = 5

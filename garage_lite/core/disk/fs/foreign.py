@@ -19,6 +19,9 @@ log = logging.getLogger(__name__)
 _SYSTEM_ENTRY: Final = re.compile(
     # Linux, NFS, FUSE and SMB
     r"lost\+found|\.Trash.*|\.nfs[0-9a-f]+|\.fuse_hidden.*|\.__smb.*|\.zfs|\.snapshots?"
+    r"|a?quota\.(user|group)"
+    # WD My Cloud and Syncthing
+    r"|\.wdmc|\.stfolder|\.stignore|\.stversions"
     # Synology, QNAP, Samba and Netatalk
     r"|[@#].*|\.@.*|\.Syno.*|\.recycle|\.streams|\.Apple.*|Network Trash Folder|Temporary Items"
     # macOS

@@ -55,6 +55,8 @@ MANIFEST: Final = "manifest"
 MANIFEST_COPY: Final = "manifest.copy"
 MANIFEST_NEW: Final = "manifest.new"
 SNAPSHOTS: Final = "snapshots"
+DELETED_SUFFIX: Final = ".deleted"
+"""Marks the folder of a removed snapshot, in which another program's files remain."""
 QUARANTINE_DIRECTORY: Final = "damaged"
 """Subdirectory of the metadata directory that holds quarantined files."""
 
@@ -384,7 +386,7 @@ def _remove_garbage(files: Files, directory: str, names: list[str], found: Recov
     if SNAPSHOTS + "/" in names:
         for snapshot, content in snapshot_folders(files, f"{directory}/{SNAPSHOTS}"):
             if is_unfinished(content):
-                remove_snapshot(files, snapshot)
+                discard_snapshot(files, snapshot)
 
 
 def _quarantine(files: Files, directory: str, name: str) -> None:
@@ -441,6 +443,11 @@ def has_manifest(names: Sequence[str]) -> bool:
     return MANIFEST in names or MANIFEST_COPY in names
 
 
+def has_store_files(names: Sequence[str]) -> bool:
+    """Return whether a folder has files of a store. Other software has a `manifest` too."""
+    return any(_is_store_file(name) for name in names if name != MANIFEST)
+
+
 def is_unfinished(names: Sequence[str]) -> bool:
     """Return whether the names are exclusively files of a snapshot that has no manifest yet."""
     return bool(names) and not has_manifest(names) and all(map(_is_store_file, names))
@@ -453,3 +460,22 @@ def remove_snapshot(files: Files, path: str) -> None:
     for name in sorted(names, key=lambda name: name not in (MANIFEST, MANIFEST_COPY)):
         files.remove(f"{path}/{name}")
     remove_if_unused(files, path)
+
+
+def discard_snapshot(files: Files, path: str) -> None:
+    """Remove a snapshot that an operator could choose by its name. If only another program's files
+    keep its folder from being removed, rename it: restored, it would be an empty store."""
+    remove_snapshot(files, path)
+    if path.endswith(DELETED_SUFFIX) or not files.exists(path) or own_names(files, path):
+        return
+    try:
+        files.rename(path, path + DELETED_SUFFIX)
+    except OSError as error:
+        _log.warning("%s is no longer a snapshot, but can't be removed or renamed: %s", path, error)
+    else:
+        _log.info(
+            "The snapshot %s was deleted. Its folder stays as %s, because the node may not remove"
+            " another program's files in it. You can delete that folder",
+            path,
+            path.rpartition("/")[2] + DELETED_SUFFIX,
+        )

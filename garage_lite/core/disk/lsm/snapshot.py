@@ -20,6 +20,8 @@ from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.parity import PARITY_PREFIX, finish, write_file
 from garage_lite.core.disk.lsm.recovery import (
+    DELETED_SUFFIX,
+    discard_snapshot,
     has_manifest,
     is_unfinished,
     remove_snapshot,
@@ -34,6 +36,8 @@ from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
 from garage_lite.core.lsm.wal import WalReader
 from garage_lite.core.ports import Files, OpenMode
 
+DATED_NAMES: Final = "????-??-??T*Z"
+"""Name pattern of the snapshots that the node names."""
 _COPY_BYTES: Final = MIB
 
 
@@ -81,17 +85,19 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str, *, keep_old
     """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
     order, and with `keep_oldest` also the first `keep`.
 
-    Unfinished snapshots are removed too. Everything else is left in place, since the directory may
-    be shared. Raises OSError.
+    Unfinished snapshots and the folders of deleted ones are removed too. Everything else is left in
+    place, since the directory may be shared. Raises OSError.
     """
     finished = []
     for path, found in snapshot_folders(files, parent):
-        if is_unfinished(found):
-            remove_snapshot(files, path)
-        elif has_manifest(found) and fnmatchcase(path.rpartition("/")[2], like):
+        name = path.rpartition("/")[2]
+        is_remainder = not found and fnmatchcase(name.removesuffix(DELETED_SUFFIX), DATED_NAMES)
+        if is_remainder or is_unfinished(found):
+            discard_snapshot(files, path)
+        elif has_manifest(found) and fnmatchcase(name, like):
             finished.append(path)
     for path in finished[keep if keep_oldest else 0 : max(0, len(finished) - keep)]:
-        remove_snapshot(files, path)
+        discard_snapshot(files, path)
 
 
 def _add_log(files: Files, source: str, target: str, log: Sequence[WalPart], needed: range) -> None:

@@ -11,6 +11,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove_tree
 from garage_lite.core.disk.lsm.snapshot import prune_snapshots
 from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN, snapshot_name
 from tests.foreign_entries import litter
 
 FILES = LocalFiles()
@@ -35,6 +36,7 @@ class RootOwned(LocalFiles):
 def test_names():
     for name in ("@Recycle/", "#snapshot/", "lost+found/", "._a.json", "THUMBS.DB", ".nfs00a1"):
         assert is_system_entry(name) and is_foreign(name)
+    assert all(map(is_system_entry, (".wdmc/", ".stfolder/", "aquota.user", "aquota.group")))
     for name in (".bashrc", "~$letter.docx"):  # a person's files
         assert is_foreign(name) and not is_system_entry(name)
     for name in ("manifest", "_.example.org.pem", "ab/", "recycle/", "-token"):
@@ -65,6 +67,22 @@ def test_pruning_snapshots(tmp_path, files):
         prune_snapshots(files, str(tmp_path), 1, "*", keep_oldest=False)
     assert [path.parent.name for path in tmp_path.glob("?/manifest*")] == ["2"]
     assert all(path.exists() for path in foreign)
+
+
+def test_what_remains_of_a_snapshot_does_not_look_like_one(tmp_path, caplog):
+    caplog.set_level("INFO")
+    earlier, old, new = (snapshot_name(time) for time in range(3))
+    for name in (earlier, old, new, "not ours"):
+        (tmp_path / name / "@eaDir").mkdir(parents=True)
+        (tmp_path / name / "@eaDir/index").touch()
+    for name in (old, new):
+        (tmp_path / name / "manifest").touch()
+    for _ in range(2):
+        prune_snapshots(RootOwned(), str(tmp_path), 1, PRUNED_NAME_PATTERN, keep_oldest=False)
+    assert set(os.listdir(tmp_path)) == {f"{earlier}.deleted", f"{old}.deleted", new, "not ours"}
+    assert caplog.text.count("another program's files") == 2
+    prune_snapshots(FILES, str(tmp_path), 1, PRUNED_NAME_PATTERN, keep_oldest=False)
+    assert set(os.listdir(tmp_path)) == {new, "not ours"}
 
 
 async def test_job_records(tmp_path):
