@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
@@ -14,6 +15,7 @@ from garage_lite.core.disk.fs.causes import check_directory
 from garage_lite.core.disk.fs.files import can_sync_directory, real_path
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mounts import file_system_of
+from garage_lite.core.disk.lsm.recovery import has_store_files, snapshot_folders
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
 from garage_lite.core.ports import Files
 from garage_lite.web.admin.handlers.durability import file_system_text
@@ -29,7 +31,11 @@ SECRET_FILES: Final = (
 _SETTINGS_FOLDERS: Final = ("https", "imports", "mirrors", "dynamic-dns")
 _STORE_FOLDERS: Final = ("metalog", "backup-snapshot")
 """Their rows include the access keys. The mode of the folder protects their many files."""
-_OWN_CONFIG: Final = (b"# Written at the first start.", b"# Written by the setup wizard.")
+_OWN_CONFIG: Final = (
+    b"# Written at the first start.",
+    b"# Written by the setup wizard.",
+    b"# Written by `garage-lite backup restore`.",
+)
 _NAMED_MAX: Final = 3
 
 
@@ -54,6 +60,10 @@ def secret_paths(files: Files, directory: str) -> list[str]:
 
 def _other_secret_paths(files: Files, config: Config) -> list[str]:
     paths = [config.cluster_key_paths[0]]
+    if config.metadata_snapshots_dir is not None:
+        with suppress(OSError):  # It is missing, or the next snapshot reports the error.
+            folders = snapshot_folders(files, config.metadata_snapshots_dir)
+            paths += [path for path, names in folders if has_store_files(names)]
     if config.source is None:
         parent = config.metadata_dir.rpartition("/")[0]
         paths += [f"{parent}/rpc_secret", f"{parent}/credentials"]
@@ -93,9 +103,16 @@ def file_system_warnings(files: Files, directories: Iterable[str]) -> list[FileS
     return [FileSystemWarning(tuple(paths), *key) for key, paths in found.items()]
 
 
+def key_directories(key_paths: Sequence[str]) -> list[str]:
+    """Return the directory of the cluster key file, unless the node can't write keys to it."""
+    directories = [os.path.dirname(path) for path in key_paths[:1]]
+    return [directory for directory in directories if os.access(directory, os.W_OK)]
+
+
 def warn_of_file_systems(files: Files, config: Config) -> tuple[FileSystemWarning, ...]:
     """Log and return the warnings about the directories that the node writes to."""
     written = [each.path for each in config.data_dir if not each.read_only]
+    written += key_directories(config.cluster_key_paths)
     warnings = file_system_warnings(files, [config.metadata_dir, *written])
     for warning in warnings:
         log.warning("%s", file_system_text(warning.as_json()))

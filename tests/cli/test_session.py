@@ -94,7 +94,7 @@ def test_a_session(node: NodeProcess, capsys: pytest.CaptureFixture[str]) -> Non
     def run(words: list[str]) -> tuple[int, str, str]:
         code = main(["-c", str(node.config), *words])
         out, err = capsys.readouterr()
-        # The temporary directory may be on tmpfs or in a container.
+        # The temporary directory may be on tmpfs, in a container or without a journal.
         return code, out, re.sub(r"(?m)^Warning: .*The file system of .*\n", "", err)
 
     session = Session(run)

@@ -11,10 +11,11 @@ from garage_lite.config import embedded, load
 from garage_lite.config.secret_files import GlobalFlags, write_secret
 from garage_lite.config.volume import prepare_volume
 from garage_lite.core.disk.fs.atomic import replace_whole
+from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.health.file_systems import Risk
-from garage_lite.server.volumes import check_directories, file_system_warnings
+from garage_lite.server.volumes import check_directories, file_system_warnings, warn_of_file_systems
 from garage_lite.system import SystemEntropy
 from garage_lite.updates.program import installation_of
 from garage_lite.web.admin.handlers.durability import file_system_text
@@ -27,7 +28,7 @@ OTHERS = ("meta/node_key.pub", "meta/.DS_Store", "meta/notes.txt", "meta/mirrors
 
 
 def refuse(number):
-    def refusing(*_):
+    def refusing(*_, **__):
         raise OSError(number, os.strerror(number))
 
     return refusing
@@ -54,6 +55,35 @@ def test_only_the_nodes_own_secrets_are_made_private(tmp_path, opened):
     check_directories(FILES, opened)
     assert {mode_of(tmp_path / name) for name in (*OWN, "garage.toml")} == {0o600}
     assert {mode_of(tmp_path / name) for name in OTHERS} == {0o777}
+
+
+def test_snapshots_in_a_shared_directory_are_made_private(tmp_path, opened):
+    shared = tmp_path / "shared"
+    config = replace(opened, metadata_snapshots_dir=str(shared))
+    check_directories(FILES, config)
+    for name in ("renamed/manifest", "renamed/manifest.copy", "other/manifest", "other/cat.jpg"):
+        (shared / name).parent.mkdir(parents=True, exist_ok=True)
+        (shared / name).touch()
+    folders = [shared, shared / "other", shared / "renamed"]
+    for folder in folders:
+        folder.chmod(0o777)
+    check_directories(FILES, config)
+    assert list(map(mode_of, folders)) == [0o777, 0o777, 0o700]
+
+
+def test_a_restored_configuration_is_made_private(tmp_path, opened):
+    (tmp_path / "garage.toml").write_text("# Written by `garage-lite backup restore`.\n")
+    check_directories(FILES, opened)
+    assert mode_of(tmp_path / "garage.toml") == 0o600
+
+
+def test_a_fixed_owner_is_an_error_only_if_the_user_has_no_access(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "chown", refuse(errno.EPERM))
+    give_to(str(tmp_path), os.geteuid(), -1)
+    with pytest.raises(PermissionError):
+        give_to(str(tmp_path), os.geteuid() + 1, -1)
+    tmp_path.chmod(0o777)
+    give_to(str(tmp_path), os.geteuid() + 1, -1)
 
 
 def test_an_operator_can_keep_them_open(tmp_path, opened, caplog):
@@ -152,3 +182,23 @@ def test_unsafe_file_systems(kind, options, name, risk):
 @pytest.mark.parametrize("kind", ["ext4", "xfs", "btrfs", "zfs", "f2fs"])
 def test_safe_file_systems(kind):
     assert file_system_warnings(mounted("/disk", kind, "rw"), ["/disk/meta"]) == []
+
+
+@pytest.mark.parametrize("task", ["<none>", "312", "0", None])
+def test_ext4_warns_only_if_linux_says_that_it_has_no_journal(task, monkeypatch):
+    files = mounted("/disk", "ext4", "rw")
+    monkeypatch.setattr(files, "device", lambda path: os.makedev(9, 2))
+    for path, text in (("dev/block/9:2/uevent", "DEVNAME=md2"), ("fs/ext4/md2/journal_task", task)):
+        if text is not None:
+            directory, name = os.path.split(f"/sys/{path}")
+            files.make_directory(directory)
+            replace_whole(files, directory, name, f"{text}\n".encode())
+    texts = [file_system_text(each.as_json()) for each in file_system_warnings(files, ["/disk"])]
+    assert ["is ext4 without a journal" in text for text in texts] == [True] * (task == "<none>")
+
+
+def test_the_disk_of_the_cluster_key_file_is_checked_too(tmp_path, opened):
+    (usb := tmp_path / "usb").mkdir()
+    config = replace(opened, cluster_key_file=f"{usb}/keys")
+    (warning,) = warn_of_file_systems(mounted(usb, "exfat", "rw"), config)
+    assert warning == ((str(usb),), "exFAT", Risk.NO_JOURNAL)

@@ -36,7 +36,7 @@ from garage_lite.server.doctor import (
     OfflineNode,
     examine_node,
 )
-from garage_lite.server.volumes import file_system_warnings
+from garage_lite.server.volumes import file_system_warnings, key_directories
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.admin.handlers.durability import file_system_text
@@ -112,6 +112,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
 
 def _file_system_warnings(node: OfflineNode) -> list[dict[str, object]]:
     paths = [node.metadata_dir, *(each.path for each in node.data_dirs if not each.read_only)]
+    paths += key_directories(node.key_paths or ())
     return [warning.as_json() for warning in file_system_warnings(node.files, paths)]
 
 

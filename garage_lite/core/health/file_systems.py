@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 class Risk(Enum):
     NO_JOURNAL = "no_journal"
     """A power cut can damage the file system's own structures."""
+    JOURNAL_OFF = "journal_off"
+    """The same, on an ext4 that can be given a journal."""
     MEMORY = "memory"
     OVERLAY = "overlay"
     """Usually the writable layer of a container, which is deleted with it."""
@@ -60,6 +62,8 @@ _NAMES: Final = {
 
 def risk_of(kind: str, options: Collection[str], *, syncs_directories: bool = True) -> Risk | None:
     """Return the risk of a mount, given its type and options as in /proc/self/mountinfo."""
+    if kind == "ext4" and "nojournal" in options:
+        return Risk.JOURNAL_OFF
     risk = _RISKS.get(kind) or _RISKS.get(kind.partition(".")[0])
     lacks_flushes = not (syncs_directories and _WITHOUT_FLUSHES.isdisjoint(options))
     return Risk.NO_FLUSH if lacks_flushes and risk in (None, Risk.UNVERIFIED) else risk

@@ -72,7 +72,7 @@ def _unescaped(path: str) -> str:
 
 def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
     """Return the type and options of the mount that holds a path without links. The type is "" if
-    the system does not report it."""
+    the system does not report it. An ext4 without a journal has the extra option `nojournal`."""
     number = _device_number(files, path) or 0
     device = f"{number >> 8 & 0xFFF}:{number & 0xFF | number >> 12 & 0xFFF00}"
     best, found = (False, 0), ("", [""])
@@ -86,7 +86,19 @@ def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
         rank = (fields[2] == device, len(point))
         if f"{path}/".startswith(point) and rank >= best:
             best, found = rank, (source[0], source[2].split(","))
-    return found
+    kind, options = found
+    if kind == "ext4" and _lacks_journal(files, device):
+        options.append("nojournal")
+    return kind, options
+
+
+def _lacks_journal(files: Files, device: str) -> bool:
+    """Return whether Linux says that the ext4 on a device has no journal. That needs /sys."""
+    event = _text(files, f"/sys/dev/block/{device}/uevent", _SMALL_READ)
+    name = re.search(r"^DEVNAME=(.+)$", event, re.MULTILINE)
+    if name is None:
+        return False
+    return _text(files, f"/sys/fs/ext4/{name[1]}/journal_task", _SMALL_READ).strip() == "<none>"
 
 
 def disk_of(source: str) -> str:
