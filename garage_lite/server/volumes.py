@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
@@ -11,6 +10,7 @@ from typing import Final
 from garage_lite.config import Config
 from garage_lite.config.secret_files import OWN_SECRET_NAMES, make_private
 from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.attributes import may_write
 from garage_lite.core.disk.fs.causes import check_directory
 from garage_lite.core.disk.fs.files import can_sync_directory, real_path
 from garage_lite.core.disk.fs.foreign import own_names
@@ -105,8 +105,8 @@ def file_system_warnings(files: Files, directories: Iterable[str]) -> list[FileS
 
 def key_directories(key_paths: Sequence[str]) -> list[str]:
     """Return the directory of the cluster key file, unless the node can't write keys to it."""
-    directories = [os.path.dirname(path) for path in key_paths[:1]]
-    return [directory for directory in directories if os.access(directory, os.W_OK)]
+    directories = [path.rpartition("/")[0] or "/" for path in key_paths[:1]]
+    return list(filter(may_write, directories))
 
 
 def warn_of_file_systems(files: Files, config: Config) -> tuple[FileSystemWarning, ...]:

@@ -15,6 +15,10 @@ _REFUSED_ERRNOS: Final = frozenset({errno.EPERM, errno.EACCES, errno.EOPNOTSUPP,
 _OPEN_TO_ALL: Final = stat.S_IROTH | stat.S_IWOTH
 
 
+def may_write(directory: str) -> bool:
+    return os.access(directory, os.W_OK | os.X_OK)
+
+
 def give_to(
     path: str, user: int, group: int, *, dir_fd: int | None = None, follow_symlinks: bool = True
 ) -> None:
