@@ -91,6 +91,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "services.export.tree",
         "privileged.commands",
         "config",
+        "core.disk.fs.access",
         "core.disk.fs.attributes",
         "core.disk.fs.causes",
         "core.disk.fs.files",

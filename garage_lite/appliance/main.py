@@ -62,7 +62,7 @@ from garage_lite.server.main import (
     serving,
     tune_interpreter,
 )
-from garage_lite.server.volumes import protect, secret_paths
+from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
@@ -427,6 +427,7 @@ class Appliance:
         stop = contextlib.AsyncExitStack()
         try:
             with explaining(config.metadata_dir):
+                await asyncio.to_thread(require_metadata, self._files, config)
                 stop.enter_context(locked(config.metadata_dir))
                 node = await stop.enter_async_context(
                     serving(config, self._console_listeners, self._notifier)

@@ -24,6 +24,7 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import METALOG
+from garage_lite.server.volumes import require_access
 from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import OfflineJob
 
@@ -146,6 +147,7 @@ class JobRunner:
             key_paths=config.cluster_key_paths,
         )
         with locked(config.metadata_dir):
+            require_access(config.metadata_dir, config.data_dir, to_write=True, all_blocks=True)
             result = doctor.examine_node(node, with_repair=True)
         damage = [each for each in result.findings.reported if each.severity is Severity.DAMAGE]
         lines = [f"{each.check}: {each.where}: {each.text}" for each in damage]

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from garage_lite.config import Config, ConsulConfig, KubernetesConfig
 from garage_lite.config.kubernetes import KubernetesApi, kubernetes_api
+from garage_lite.core.disk.fs.causes import why_unreadable
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ConfigError, NodeError
 from garage_lite.core.ids import NodeId
@@ -229,7 +230,9 @@ def _tls(
         if certificate is not None:
             context.load_cert_chain(certificate, key)
     except (OSError, ssl.SSLError) as error:
-        raise ConfigError(f"the certificates for discovery can't be used: {error}") from error
+        paths = [path for path in (None if skip else ca, certificate, key) if path]
+        why = why_unreadable(*paths) or f"{', '.join(paths)}: {error}"
+        raise ConfigError(f"the certificates for discovery can't be used: {why}") from error
     return context
 
 

@@ -23,7 +23,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
-from garage_lite.core.disk.fs.causes import check_directory, explaining
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
@@ -45,7 +45,12 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
-from garage_lite.server.volumes import check_directories, warn_of_file_systems
+from garage_lite.server.volumes import (
+    check_directories,
+    has_metadata,
+    require_metadata,
+    warn_of_file_systems,
+)
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -145,7 +150,7 @@ async def _serve(
     stopping = install_signal_handlers()
     notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
-    check_directory(config.metadata_dir)
+    require_metadata(files, config)
     with locked(config.metadata_dir):
         guard = OriginCheck([socket.gethostname()], config.console.public_url)
         console = Console(files, config.metadata_dir, clock, entropy, guard)
@@ -228,6 +233,7 @@ async def serving(
     settings, discovery = mesh_settings(config), _discovery(config)
     await asyncio.to_thread(check_directories, files, config)
     warnings = await asyncio.to_thread(warn_of_file_systems, files, config)
+    is_new = not has_metadata(files, config)
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
     endpoints = Endpoints()
     mesh = Mesh(settings, key, endpoints, clock, entropy, partial(stable_hosts, files))
@@ -240,6 +246,12 @@ async def serving(
         watching_trial() as update_final,
         running_node(config, key, replace(platform, update_final=update_final)) as node,
     ):
+        if is_new:
+            log.info(
+                "Created a new, empty node in %s, which held no metadata. If you expected an"
+                " existing node there, stop this one and mount its disk",
+                config.metadata_dir,
+            )
         node.storage.blocks.store.files.context.small_cache = ByteCache(MEMORY_SMALL_BLOCKS)
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))

@@ -3,21 +3,36 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain
 from typing import Final
 
 from garage_lite.config import Config
 from garage_lite.config.secret_files import OWN_SECRET_NAMES, make_private
+from garage_lite.core.block.markers import DataDirectory, marker_id, missing_metadata
+from garage_lite.core.block.pack_format import FOLDER
+from garage_lite.core.disk.block.directories import read_marker
+from garage_lite.core.disk.fs.access import ANY_NAME, denied_paths
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.attributes import may_write
-from garage_lite.core.disk.fs.causes import check_directory
+from garage_lite.core.disk.fs.causes import check_directory, describe_denied, why_unwritable
 from garage_lite.core.disk.fs.files import can_sync_directory, real_path
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mounts import file_system_of
-from garage_lite.core.disk.lsm.recovery import has_store_files, snapshot_folders
+from garage_lite.core.disk.lsm.recovery import (
+    MANIFEST,
+    MANIFEST_COPY,
+    SNAPSHOTS,
+    has_store_files,
+    snapshot_folders,
+)
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX
+from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
 from garage_lite.core.ports import Files
+from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.web.admin.handlers.durability import file_system_text
 
 log = logging.getLogger(__name__)
@@ -29,7 +44,7 @@ SECRET_FILES: Final = (
 )
 """The files with secrets that a node writes into `metadata_dir`, or an appliance into its own."""
 _SETTINGS_FOLDERS: Final = ("https", "imports", "mirrors", "dynamic-dns")
-_STORE_FOLDERS: Final = ("metalog", "backup-snapshot")
+_STORE_FOLDERS: Final = (METALOG, "backup-snapshot")
 """Their rows include the access keys. The mode of the folder protects their many files."""
 _OWN_CONFIG: Final = (
     b"# Written at the first start.",
@@ -37,13 +52,88 @@ _OWN_CONFIG: Final = (
     b"# Written by `garage-lite backup restore`.",
 )
 _NAMED_MAX: Final = 3
+_STORE_FILE: Final = re.compile(rf"{MANIFEST}|{MANIFEST_COPY}|[a-z]+-[0-9a-f]{{16}}")
+_PACK: Final = re.compile(r"[0-9a-f]{16}\.pack")
+_HASH_FOLDER: Final = re.compile("[0-9a-f]{2}")
+_BLOCK_FILE: Final = re.compile(r"[0-9a-f]{64}(\.zst)?")
+_WRITTEN: Final = re.compile(rf"({LOG_PREFIX}|{SPARE_PREFIX}).*|.*\.pack")
+"""The files that the node changes in place."""
+
+
+def require_metadata(files: Files, config: Config) -> None:
+    """Raise DataDirError if a data directory is in use, but there is no metadata for it.
+
+    Call this before anything is written, because `metadata_dir` may be an empty mount point.
+    Raises OSError if a directory can't be read.
+    """
+    check_directory(config.metadata_dir)
+    if has_metadata(files, config):
+        return
+    refuse_unfinished_restore(files, config.metadata_dir)
+    for path in (each.path for each in config.data_dir):
+        check_directory(path)
+        if (marker := read_marker(files, path).marker or "").strip():
+            marker_id(path, marker)  # A damaged marker or a newer format has its own error.
+            raise missing_metadata(config.metadata_dir, path)
+
+
+def has_metadata(files: Files, config: Config) -> bool:
+    return files.exists(f"{config.metadata_dir}/{METALOG}")
+
+
+def require_access(
+    metadata_dir: str, data_dirs: Sequence[DataDirectory], *, to_write: bool, all_blocks: bool
+) -> None:
+    """Raise DataDirError if this user may not open a file of the metadata store, or a pack.
+
+    Blocks in single files can be millions, so without `all_blocks` only their first level of
+    folders is examined.
+    """
+    store = f"{metadata_dir}/{METALOG}"
+    written = _WRITTEN if to_write else None
+    found = {metadata_dir: denied_paths(store, [_STORE_FILE], written)}
+    single_files = [_HASH_FOLDER, _HASH_FOLDER, _BLOCK_FILE] if all_blocks else [_HASH_FOLDER]
+    for each in data_dirs:
+        found[each.path] = chain(
+            found.get(each.path, ()),
+            denied_paths(f"{each.path}/{FOLDER}", [_PACK], None if each.read_only else written),
+            denied_paths(each.path, single_files),
+        )
+    if text := _describe(found):
+        raise DataDirError(text)
+
+
+def _describe(found: Mapping[str, Iterator[str]]) -> str | None:
+    """`found` has the denied paths of each directory."""
+    first = {directory: path for directory in found if (path := next(found[directory], None))}
+    count = len(first) + sum(1 for paths in found.values() for _ in paths)
+    return describe_denied(next(iter(first.values())), count, first) if first else None
+
+
+def _warn_of_access(config: Config) -> None:
+    """Name what the node can start without: its other files, and the folder for snapshots."""
+    directory = config.metadata_dir
+    others = chain(
+        denied_paths(directory, [ANY_NAME]),
+        *(denied_paths(f"{directory}/{name}", [ANY_NAME]) for name in _SETTINGS_FOLDERS),
+    )
+    if text := _describe({directory: iter(dict.fromkeys(others))}):
+        log.warning("Some settings or state may be unavailable: %s", text)
+    snapshots = config.metadata_snapshots_dir or f"{directory}/{METALOG}/{SNAPSHOTS}"
+    if text := why_unwritable(snapshots):
+        log.warning("Metadata snapshots will fail: %s", text)
 
 
 def check_directories(files: Files, config: Config) -> None:
-    """Raise OSError if a directory can't be read. Restore the modes of the node's secrets."""
+    """Check that the node can use its files, and restore the modes of its secrets.
+
+    Raises OSError or DataDirError.
+    """
     directories = [config.metadata_dir, *(each.path for each in config.data_dir)]
     for directory in directories:
         check_directory(directory)
+    require_access(config.metadata_dir, config.data_dir, to_write=True, all_blocks=False)
+    _warn_of_access(config)
     if not config.allow_world_readable_secrets:
         protect([*secret_paths(files, config.metadata_dir), *_other_secret_paths(files, config)])
 

@@ -164,7 +164,7 @@ def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> No
     for path in (hurt.directory / "meta").iterdir():
         if not path.name.startswith("node_key"):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
-    with pytest.raises(AssertionError, match="before its metadata was lost"):
+    with pytest.raises(AssertionError, match="holds no metadata"):
         hurt.start()
     hurt.kill()
     (hurt.directory / "data" / MARKER_NAME).write_bytes(b"")

@@ -36,7 +36,7 @@ from garage_lite.server.doctor import (
     OfflineNode,
     examine_node,
 )
-from garage_lite.server.volumes import file_system_warnings, key_directories
+from garage_lite.server.volumes import file_system_warnings, key_directories, require_access
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.admin.handlers.durability import file_system_text
@@ -71,6 +71,8 @@ def doctor(context: Context) -> int:
             else nullcontext(),
             locked(directory, to_write=context.values["repair"]),
         ):
+            to_write = context.values["repair"]
+            require_access(directory, offline_node.data_dirs, to_write=to_write, all_blocks=True)
             result = examine_node(offline_node, context.values["repair"])
         line.clear()
         if report is not None:

@@ -21,6 +21,7 @@ from garage_lite.config.volume import (
     is_empty_folder,
     prepare_volume,
 )
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.core.wire.address import TcpAddress, parse_tcp_address, without_scheme
@@ -127,6 +128,9 @@ def _configuration(context: Context, directory: str, folders: list[str]) -> Conf
             f" {directory}. Mount the volume where it was, or change metadata_dir and data_dir."
         )
     if config.rpc_secret is None and config.replication_factor in (None, 1):
+        from garage_lite.server.volumes import require_metadata
+
+        require_metadata(LocalFiles(), config)
         with locked(config.metadata_dir):
             write_secret(os.path.join(config.metadata_dir, NEW_CLUSTER_MARK), "")
             secret = SystemEntropy().token(RPC_SECRET_BYTES).hex()

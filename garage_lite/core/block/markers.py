@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import DataDirError
+from garage_lite.core.text.coded import coded
 
 TAG = 1
 MARKER_NAME: Final = "garage-lite-marker"
@@ -202,6 +203,23 @@ _TAKEOVER_WARNING: Final = (
 )
 
 
+def missing_metadata(metadata_dir: str, path: str) -> DataDirError:
+    """Return the error for a marked data directory of a node that has no metadata."""
+    return DataDirError(
+        coded(
+            "path.no_metadata",
+            "{metadata} holds no metadata, but {path} is the data directory of a node. Is the disk"
+            " of {metadata} mounted, and are metadata_dir and data_dir right? If the metadata is"
+            " lost, restore a backup or a snapshot, as the manual's Recovery page explains. To take"
+            " the directory over instead, empty the file {marker}. The node then eventually"
+            " deletes every block there that its metadata does not refer to",
+            metadata=metadata_dir,
+            path=path,
+            marker=f"{path}/{MARKER_NAME}",
+        )
+    )
+
+
 def _identity(
     directory: DataDirectory,
     here: PathState,
@@ -235,7 +253,9 @@ def _identity(
             f"{path}/{MARKER_NAME} to use this one instead. {_TAKEOVER_WARNING}"
         )
     raise DataDirError(
-        f"{path} holds the data of another Garage Lite node, or of this one before its metadata "
-        f"was lost. Check data_dir and metadata_dir; to take the directory over, empty the file "
+        f"the metadata does not know the data directory {path}. Is the disk of metadata_dir "
+        "mounted, and are metadata_dir and data_dir right? If so, it holds the data of another "
+        "Garage Lite node, or of this one before its metadata was lost: restore a backup or a "
+        "snapshot. To take the directory over instead, empty the file "
         f"{path}/{MARKER_NAME}. {_TAKEOVER_WARNING}"
     )

@@ -23,6 +23,7 @@ from garage_lite.services.backup.source import (
     Note,
     SnapshotSource,
     claimant_of,
+    fail_if_denied,
     is_single_node,
 )
 
@@ -64,6 +65,7 @@ async def node_source(
             try:
                 return await store.files.get_stored(block)
             except StorageFailed as error:
+                await run(fail_if_denied, error)
                 if store.files.is_indexing:  # it may not be lost
                     raise BackupFailed(
                         "The node is still indexing its pack files. Try again when it has"

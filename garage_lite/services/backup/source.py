@@ -21,6 +21,7 @@ from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import open_directories
 from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
@@ -365,6 +366,15 @@ def _explaining_errors() -> Iterator[None]:
         raise BackupFailed(f"Can't read the node's files: {error}.") from error
 
 
+def fail_if_denied(error: StorageFailed) -> None:
+    """Raise BackupFailed if a block only lacks a permission, so that it is not reported as lost.
+
+    This blocks.
+    """
+    if isinstance(cause := error.__cause__, PermissionError) and cause.filename:
+        raise BackupFailed(describe(cause, cause.filename)) from error
+
+
 class _UnsavedState:
     """The `SmallState` of a stopped node, whose metadata must not change."""
 
@@ -463,7 +473,8 @@ async def stopped_node(
         def read(block: BlockHash) -> StoredBlock | None:
             try:
                 return blocks.get(block).stored
-            except StorageFailed:
+            except StorageFailed as error:
+                fail_if_denied(error)
                 for each in directories:
                     each.check_mounted()
                 return None

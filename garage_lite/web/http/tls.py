@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
+from garage_lite.core.disk.fs.causes import why_unreadable
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.tasks import wait_for_event
 
@@ -79,7 +80,7 @@ class Certificate:
         try:
             found = [path.stat() for path in self._paths]
         except OSError as error:
-            raise _unreadable(error) from error
+            raise self._unreadable(error) from error
         return tuple((each.st_mtime_ns, each.st_size, each.st_ino, each.st_mode) for each in found)
 
     def _load(self) -> ssl.SSLContext:
@@ -102,10 +103,16 @@ class Certificate:
                 f"{certificate} and {key} are not a valid certificate and key pair: {why}"
             ) from error
         except OSError as error:
-            raise _unreadable(error) from error
+            raise self._unreadable(error) from error
         except ValueError as error:
             raise ConfigError(f"{key} can't be read: {error}") from error
         return context
+
+    def _unreadable(self, error: OSError) -> ConfigError:
+        """The errors of `ssl` do not say which file failed."""
+        certificate, key = map(str, self._paths)
+        why = why_unreadable(certificate, key)
+        return ConfigError(why or f"{certificate} or {key} can't be read: {error.strerror}")
 
 
 class CertificatesByName:
@@ -144,10 +151,6 @@ def is_certificate_bundle(pem: str) -> bool:
     except (ssl.SSLError, ValueError, TypeError):
         return False
     return "PRIVATE KEY" not in pem
-
-
-def _unreadable(error: OSError) -> ConfigError:
-    return ConfigError(f"can't read {error.filename}: {error.strerror}")
 
 
 def _no_password() -> str:

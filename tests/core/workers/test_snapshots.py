@@ -92,7 +92,7 @@ async def test_a_failure_is_shown_and_tried_again(tmp_path: Path) -> None:
     clock = TestClock()
     worker = SnapshotWorker(store, clock, MaximumJitter(), HOUR_MS)
     clock.us += HOUR_US // 2
-    with pytest.raises(StorageFailed, match="snapshot could not be made"):
+    with pytest.raises(StorageFailed, match=f"could not be made: {snapshots} is a file"):
         await worker.work()
     snapshots.unlink()
     await worker.work()

@@ -330,6 +330,26 @@ async def test_parents_are_created_unless_they_may_be_a_missing_disk():
 
 
 @simulated
+async def test_a_block_without_permission_is_not_called_lost():
+    host = await backed_up()
+
+    def deny(call, path):
+        return errno.EACCES * (path.startswith("/node/") and path.endswith(".pack"))
+
+    async with host.running() as node:
+        config = node.node.config
+        await node.put(c=content(3))
+        host.files.fail_if(deny)
+        with pytest.raises(BackupFailed, match=r"/node/.*\.pack"):
+            await node.back_up()
+        host.files.fail_if(None)
+    host.files.fail_if(lambda call, path: deny(call, path) * (call in ("open", "read")))
+    with pytest.raises(BackupFailed, match=r"/node/.*\.pack"):
+        async with stopped_node(host, config, "attic", "/node/meta") as source:
+            await source.blocks([first_block(content(3))])
+
+
+@simulated
 async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
     host = await backed_up()
     other = host.new_machine()

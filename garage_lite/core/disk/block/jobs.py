@@ -44,6 +44,8 @@ def timed(times: Histogram, name: str, blocks: int = 1) -> Iterator[None]:
 def storage_error(error: OSError, what: str) -> NodeError:
     if error.errno in NO_SPACE_ERRNOS:
         return DiskFull(f"disk full: {what}")
+    if isinstance(error, PermissionError) and error.filename:
+        what = f"{what}: {error.filename}"
     return StorageFailed(f"{what}: {error.strerror or error}")
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 import errno
 import os
 import re
-from collections.abc import Iterator
+import shlex
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -39,15 +40,71 @@ def _explanation(error: GarageLiteError | OSError, directory: str) -> str | None
     while cause is not None and not isinstance(cause, OSError):
         cause = cause.__cause__
     if cause is not None and isinstance(cause.filename, str):
-        path, why = os.path.abspath(cause.filename), cause.strerror or str(cause)
-        other = coded("path.unusable", "{path} can't be used: {why}", path=path, why=why)
-        return _cause(cause.errno, path) or (other if cause is error else None)
+        path = os.path.abspath(cause.filename)
+        return _cause(cause.errno, path) or (_unusable(path, cause) if cause is error else None)
     number = errno.ENOSPC if isinstance(error, DiskFull) else getattr(cause, "errno", None)
     if number not in (*_NO_SPACE, errno.EROFS):
         return None
     if isinstance(error, (DataDirError, ConfigError)):  # These name their path.
         return None
     return _cause(number, directory) if directory else None
+
+
+def describe(error: OSError, path: str) -> str:
+    """Return the path and the cause of an error. `path` is named if the error has none."""
+    path = os.path.abspath(error.filename if isinstance(error.filename, str) else path)
+    return _cause(error.errno, path) or _unusable(path, error)
+
+
+def _unusable(path: str, error: OSError) -> str:
+    why = error.strerror or str(error)
+    return coded("path.unusable", "{path} can't be used: {why}", path=path, why=why)
+
+
+def why_unreadable(*paths: str | None) -> str | None:
+    """Describe the first of these files that can't be opened, for errors that name no file."""
+    for path in filter(None, paths):
+        try:
+            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+        except OSError as error:
+            return describe(error, path)
+        if os.path.isdir(path):
+            return _cause(errno.EISDIR, path)
+    return None
+
+
+def why_unwritable(directory: str) -> str | None:
+    """Describe why no file can be created in a directory, which may be missing, or return None."""
+    try:
+        check_directory(directory)
+        found = _last_existing(directory)
+        if os.access(found, os.W_OK | os.X_OK, effective_ids=True):
+            return None
+        is_read_only = os.statvfs(found).f_flag & os.ST_RDONLY
+    except OSError as error:
+        return describe(error, directory)
+    return _cause(errno.EROFS if is_read_only else errno.EACCES, directory)
+
+
+def describe_denied(path: str, count: int, directories: Iterable[str]) -> str:
+    """Describe `count` files of the node that this user may not open, of which `path` is one."""
+    status = os.stat(path if os.path.exists(path) else _last_existing(os.path.dirname(path)))
+    user = f"{os.geteuid()}:{os.getegid()}"
+    is_own = status.st_uid == os.geteuid()
+    return coded(
+        "path.denied_files",
+        "the node runs as user {user} and lacks permission for {count} of its files. For"
+        " example, {path} has owner {owner} and mode {mode}. This is no sign of damage. To"
+        " correct it, run `{command}` as root",
+        user=user,
+        count=count,
+        path=path,
+        owner=f"{status.st_uid}:{status.st_gid}",
+        mode=f"{status.st_mode & 0o777:o}",
+        command=shlex.join(
+            [*(("chmod", "-R", "u+rwX") if is_own else ("chown", "-RH", user)), *directories]
+        ),
+    )
 
 
 def check_directory(path: str) -> None:
@@ -76,6 +133,13 @@ def _last_existing(path: str) -> str:
 
 def _cause(number: int | None, path: str) -> str | None:
     found = _last_existing(path)
+    if number == errno.ENOSPC and _lacks_inodes(found):
+        return coded(
+            "path.no_inodes",
+            "{path} can't be written: its file system has no free inodes. Delete some files there,"
+            " or use another disk",
+            path=path,
+        )
     if number in _NO_SPACE:
         return coded(
             "path.full",
@@ -86,6 +150,13 @@ def _cause(number: int | None, path: str) -> str | None:
         return coded(
             "path.read_only",
             "{path} can't be written: {found} is on a read-only file system. Mount it writable",
+            path=path,
+            found=found,
+        )
+    if number == errno.EPERM and found != path and _is_empty(found):  # as after `chattr +i`
+        return coded(
+            "path.protected",
+            "{path} can't be created: {found} is empty and write-protected. Is its disk mounted?",
             path=path,
             found=found,
         )
@@ -120,6 +191,21 @@ def _cause(number: int | None, path: str) -> str | None:
             name=name,
         )
     return None
+
+
+def _is_empty(directory: str) -> bool:
+    try:
+        return not os.listdir(directory)
+    except OSError:
+        return False
+
+
+def _lacks_inodes(path: str) -> bool:
+    try:
+        volume = os.statvfs(path)
+    except OSError:
+        return False
+    return volume.f_files > 0 and volume.f_favail == 0
 
 
 def _file_in_the_way(number: int, path: str, found: str) -> str | None:

@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol
 
+from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.lsm.compactor import Compactor
 from garage_lite.core.disk.lsm.live_files import LiveFiles
 from garage_lite.core.disk.lsm.memtables import Memtables
@@ -435,7 +436,7 @@ class MetadataStore:
         readers."""
         error = job.exception()
         if error is not None:
-            self._stop_writing(f"the metadata log can't be written: {error}", batch)
+            self._stop_writing(f"the metadata log can't be written: {error}", batch, error)
             return
         done = job.result()
         self.commits.written(self._clock.monotonic_us() - begun, len(batch))
@@ -490,13 +491,17 @@ class MetadataStore:
             if not waiting.future.done():
                 waiting.future.set_exception(error)
 
-    def _stop_writing(self, why: str, batch: Sequence[PendingRecord] = ()) -> None:
+    def _stop_writing(
+        self, why: str, batch: Sequence[PendingRecord] = (), cause: BaseException | None = None
+    ) -> None:
         """Reject all further writes. Reads continue to work."""
         self._failed = why
         if batch or not self.busy:
             self._writing = Overlay(self._options.suffix_bytes)
             self.busy = False
-            self._fail_records(list(batch), StorageFailed(why))
+            failure = StorageFailed(why)
+            failure.__cause__ = cause
+            self._fail_records(list(batch), failure)
         self._wake()
 
     def _freeze_if_due(self) -> None:
@@ -669,7 +674,8 @@ class MetadataStore:
             except OSError as error:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise DiskFull from error
-                raise StorageFailed(f"the snapshot could not be made: {error}") from error
+                why = await self._loop.run_in_executor(self._pool, describe, error, path)
+                raise StorageFailed(f"the snapshot could not be made: {why}") from error
 
     async def prune_snapshots(self, keep: int, like: str = "*") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name

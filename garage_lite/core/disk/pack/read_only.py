@@ -84,4 +84,5 @@ def _first_good(block: BlockHash, copies: Iterable[_Reader]) -> VerifiedBlock:
             failure = BlockCorrupt(f"block {block.hex()} is corrupt")
         except OSError as error:
             failure = StorageFailed(f"block {block.hex()} cannot be read: {error.strerror}")
+            failure.__cause__ = error
     raise failure

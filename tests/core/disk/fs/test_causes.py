@@ -96,3 +96,8 @@ def test_a_file_system_without_locks_is_not_another_node(tmp_path, monkeypatch, 
     assert message.startswith(f"{tmp_path} can't be locked ({os.strerror(number)})")
     with locked(str(tmp_path)):
         assert explained(lock, str(tmp_path)).startswith("another node is running")
+
+
+def test_an_immutable_mount_point_asks_for_its_disk(tmp_path):
+    message = explained(fail, PermissionError(errno.EPERM, "", f"{tmp_path}/meta"))
+    assert message.endswith(f"{tmp_path} is empty and write-protected. Is its disk mounted?")
