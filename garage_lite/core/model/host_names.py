@@ -5,8 +5,7 @@ node's domain or the `root_domain` of one of its listeners. The rules of all nod
 node and every listener finds the same holder.
 
 The checks prevent such pairs. Where one exists anyway, because a release stored it or a
-configuration changed, the website with the older alias holds the host. A bucket that a member
-created also yields to someone else's older alias that is no website.
+configuration changed, `HostRules.holder` decides.
 """
 
 from __future__ import annotations
@@ -58,6 +57,11 @@ def normal_host(name: str | None) -> str:
 def without_root(host: str, root: str) -> str:
     """Return the part of a host before a root domain, or all of it."""
     return host.removesuffix(f".{root}") if root else host
+
+
+def port_aliases(host: str, root: str) -> set[str]:
+    """Return the aliases that lead to a host on a website listener with this `root_domain`."""
+    return {host, without_root(host, root)}
 
 
 def console_host(domain: str) -> str:
@@ -140,17 +144,34 @@ class HostRules:
     # --- routing
 
     def holder(self, host: str, claims: Claims, also: Collection[str] = ()) -> Claim | None:
-        """Return the website that serves a host. `also` are further aliases that lead to it."""
+        """Return the website that serves a host. `also` are further aliases that lead to it.
+
+        An administrator's website goes before a member's, and then the older alias. A member's
+        website also yields to someone else's older alias that is no website.
+
+        Up to 0.2.0, a website listener ignored an alias that ends in its `root_domain`. So that an
+        upgrade keeps what was served, such an alias is a fallback, unless another listener served
+        it. It displaces only a member's newer website, and only if it is an administrator's.
+        """
         served = self._site_aliases(host).union(also)
         found = sorted(filter(None, map(claims, served | self._s3_aliases(host))))
-        for at, claim in enumerate(found):
-            yields = claim.creator and (
+
+        def is_fallback(claim: Claim) -> bool:
+            return claim.alias == host and not self._serves_unshortened(host)
+
+        def displaces(other: Claim, site: Claim) -> bool:
+            if is_fallback(other):
+                return other < site and other.is_site and not other.creator
+            return other < site or is_fallback(site)
+
+        def yields(site: Claim) -> bool:
+            return bool(site.creator) and (
                 self._is_domain_or_console(host)
-                or any(older.creator != claim.creator for older in found[:at])
+                or any(displaces(each, site) for each in found if each.creator != site.creator)
             )
-            if claim.is_site and claim.alias in served and not yields:
-                return claim
-        return None
+
+        sites = (c for c in found if c.is_site and c.alias in served and not yields(c))
+        return min(sites, key=lambda c: (is_fallback(c), bool(c.creator), c), default=None)
 
     def conflicts(self, aliases: Iterable[str], claims: Claims) -> Iterator[HostConflict]:
         """Yield the hosts at which the websites with these aliases are not served."""
@@ -232,8 +253,16 @@ class HostRules:
             if node.domain:
                 found.update(public_aliases(node.domain, host))
             if node.web_root is not None:
-                found.add(without_root(host, node.web_root))
+                found.update(port_aliases(host, node.web_root))
         return found
+
+    def _serves_unshortened(self, host: str) -> bool:
+        """Return whether a listener serves the alias `host` and has no `root_domain` above it."""
+        return any(
+            (node.domain and site_host(node.domain, host) == host)
+            or (node.web_root is not None and without_root(host, node.web_root) == host)
+            for node in self.nodes
+        )
 
     def _site_hosts(self, alias: str) -> set[str]:
         roots = (root for node in self.nodes for root in (node.domain, node.web_root) if root)

@@ -12,7 +12,7 @@ from garage_lite.core.errors import BadRequest, NoSuchBucket
 from garage_lite.core.store.host_names import find_site
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.site.host import bucket_name, domain_of
+from garage_lite.web.site.host import bucket_name, domain_of, site_aliases
 
 
 async def check_domain(context: AdminContext, request: web.BaseRequest) -> str:
@@ -39,7 +39,7 @@ async def is_served(context: AdminContext, text: str) -> bool:
     if not context.catalog.is_fresh:
         await context.catalog.ensure_fresh()
     if (name := bucket_name(domain, facts.s3_root_domain)) == domain:
-        aliases, rules = [bucket_name(domain, facts.site_root_domain)], context.buckets.hosts.rules
+        aliases, rules = site_aliases(domain, facts.site_root_domain), context.buckets.hosts.rules
         return await find_site(context.catalog, rules, domain, aliases) is not None
     try:
         await context.catalog.find(name)

@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from garage_lite.core.errors import BadRequest
-from garage_lite.core.model.host_names import normal_host, without_root
+from garage_lite.core.model.host_names import normal_host, port_aliases, without_root
 from garage_lite.core.model.website import WebsiteRequest
 
 DOMAIN_CHARACTERS_MAX: Final = 253
@@ -52,6 +52,11 @@ def ascii_name(name: str) -> str:
 def bucket_name(domain: str, root_domain: str | None) -> str:
     """Return the global bucket name for a domain: the part before the root domain, or all of it."""
     return without_root(domain, normal_host(root_domain))
+
+
+def site_aliases(domain: str, root_domain: str | None) -> set[str]:
+    """Return the global bucket names that lead to a domain on the website port."""
+    return port_aliases(domain, normal_host(root_domain))
 
 
 def read_target(target: str, hosts: Sequence[str]) -> WebsiteRequest:

@@ -40,7 +40,7 @@ from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.site.access import ReadCheck, read_check
 from garage_lite.web.site.content import PageRequest, has_readable_object, serve_page
 from garage_lite.web.site.error_page import error_page
-from garage_lite.web.site.host import bucket_name, read_target
+from garage_lite.web.site.host import read_target, site_aliases
 from garage_lite.web.site.source import PageSource
 
 log: Final = logging.getLogger(__name__)
@@ -126,7 +126,7 @@ class SiteService:
         if not catalog.is_fresh:
             await catalog.ensure_fresh()
         aliases_of, root = self._context.aliases_of, self._context.root_domain
-        aliases = aliases_of(domain) if aliases_of else [bucket_name(domain, root)]
+        aliases = aliases_of(domain) if aliases_of else site_aliases(domain, root)
         bucket = await find_site(catalog, self._context.rules, domain, aliases)
         if bucket is None:
             raise NoSite

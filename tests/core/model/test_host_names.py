@@ -84,24 +84,51 @@ def test_names_below_a_root_that_s3_and_websites_share_are_free():
     [
         (["blog*", "ann/blog.box.test*"], "blog"),
         (["blog.box.test*", "ann/blog*"], "blog.box.test"),
-        (["ann/blog*", "blog.box.test*"], "blog"),
+        (["ann/blog*", "blog.box.test*"], "blog.box.test"),
+        (["ann/blog*", "bob/blog.box.test*"], "blog"),
         (["blog", "blog.box.test*"], "blog.box.test"),
         (["ann/blog.box.test", "blog*"], "blog"),
         (["ann/blog", "ann/blog.box.test*"], "blog.box.test"),
         (["blog", "ann/blog.box.test*"], None),
     ],
 )
-def test_the_older_website_holds_a_host_on_every_node(names, holder):
+def test_the_same_website_holds_a_host_on_every_node(names, holder):
     for nodes in permutations((BOX, GARAGE)):
         found = HostRules(nodes).holder("blog.box.test", catalog(*names).get)
         assert (found and found.alias) == holder
 
 
-def test_a_name_that_no_listener_serves_at_a_host_does_not_hold_it():
-    claims = catalog("ann/blog.web.example.org*", "blog*")
-    rules = HostRules((GARAGE,))
-    assert rules.holder("blog.web.example.org", claims.get).alias == "blog"
-    assert list(rules.conflicts(claims, claims.get)) == []
+FULL = "shop.web.example.org"
+
+
+@pytest.mark.parametrize(
+    ("names", "holder"),
+    [
+        ([f"{FULL}*"], FULL),
+        ([f"ann/{FULL}*"], FULL),
+        (["shop", f"{FULL}*"], FULL),
+        ([f"{FULL}*", "shop*"], "shop"),
+        (["shop*", f"{FULL}*"], "shop"),
+        ([f"ann/{FULL}*", "shop*"], "shop"),
+        ([f"ann/{FULL}*", "bob/shop*"], "shop"),
+        ([f"ann/{FULL}*", "shop"], None),
+        ([f"{FULL}*", "ann/shop*"], FULL),
+        (["ann/shop*", f"{FULL}*"], "shop"),
+        ([FULL, "ann/shop*"], "shop"),
+    ],
+)
+def test_a_full_name_below_the_root_is_a_fallback_and_the_loser_is_reported(names, holder):
+    claims, rules = catalog(*names), HostRules((GARAGE,))
+    found = rules.holder(FULL, claims.get)
+    assert (found and found.alias) == holder
+    lost = [(FULL, alias) for alias, each in claims.items() if each.is_site and alias != holder]
+    assert [each[:2] for each in rules.conflicts(claims, claims.get)] == lost
+
+
+@pytest.mark.parametrize("other", [NodeHosts("box.test"), NodeHosts(web_root="")])
+def test_an_older_full_name_that_another_listener_serves_holds_its_host(other):
+    claims = catalog(f"{FULL}*", "shop*")
+    assert HostRules((GARAGE, other)).holder(FULL, claims.get).alias == FULL
 
 
 def test_conflicts_name_the_holder():

@@ -20,7 +20,8 @@ async def ask(lone: Lone) -> AsyncIterator[Ask]:
     """Serve two buckets: `blog`, a website with its own domain, and `private`."""
     blog = await lone.bucket("blog")
     await lone.bucket("private")
-    await lone.do("AddBucketAlias", {"bucketId": blog, "globalAlias": "www.example.net"})
+    for alias in ("www.example.net", "diary.web.example.org"):
+        await lone.do("AddBucketAlias", {"bucketId": blog, "globalAlias": alias})
     access = {"websiteAccess": {"enabled": True, "indexDocument": "index.html"}}
     await lone.do("UpdateBucket", {"id": blog, "body": access})
     facts = replace(
@@ -37,6 +38,7 @@ async def ask(lone: Lone) -> AsyncIterator[Ask]:
     [
         ("blog.web.example.org", True),
         ("blog", True),
+        ("diary.web.example.org", True),
         ("www.example.net", True),
         ("WWW.Example.NET", True),
         ("blog.s3.example.org", True),

@@ -89,6 +89,22 @@ async def test_of_two_private_buckets_only_one_can_be_published(w):
     assert await pages(w, "blog.box.test") == [b"long"] * 2
 
 
+@pytest.mark.parametrize("domain", ["", "box.test"])
+async def test_a_full_name_below_the_root_domain_is_served_and_keeps_its_host(tmp_path, domain):
+    host = "shop.web.example.org"
+    async with SiteWorld(tmp_path, site_root=".web.example.org") as w:
+        w.buckets.hosts.own = NodeHosts(domain, "web.example.org")
+        private = await w.buckets.create(global_alias="shop")
+        await w.site(host, {"index.html": b"full"})
+        with pytest.raises(NotAllowedHere, match="is not this bucket"):
+            await w.buckets.configure(private, WEBSITE)
+        await w.buckets.delete(private)
+        with pytest.raises(HostNameTaken, match=f"belongs to the bucket {host}"):
+            await w.buckets.create(global_alias="shop")
+        assert await pages(w, host) == [b"full"] * 2
+        w.buckets.hosts.check_domain(w.names, "example.net")
+
+
 async def test_one_bucket_can_have_both_names(w):
     w.buckets.hosts.own = BOX
     await w.site("blog", {"index.html": b"page"})
