@@ -3,6 +3,8 @@
 import re
 import shlex
 
+import pytest
+
 from garage_lite.cli import main
 from tests.e2e.conftest import node
 from tests.tiers import ROOT
@@ -29,10 +31,21 @@ def test_the_commands(node, capsys, tmp_path):
         assert "${aws:username}" in run(holder)
         run(f"{holder} --delete")
         assert "no identity policy" in run(holder, 1)
-    run("account disable alice")
+    assert "admin-token" not in run("account disable alice") + run("account deny alice --admin")
     assert re.search(r"alice +member +disabled", run("account list"))
     assert "invited" in run("account enable alice")
     assert "/welcome?code=" in run("account reset alice")
     assert "--yes" in run("account delete alice", 1)
-    run("account delete alice --yes")
+    assert "admin-token" not in run("account delete alice --yes")
     assert "No account" in run("account info alice", 1) and "phone" not in run("key list")
+
+
+@pytest.mark.parametrize("command", ["disable {}", "deny {} --admin", "delete {} --yes"])
+def test_ending_an_administrators_access_reminds_of_their_tokens(node, capsys, command):
+    name = command.split()[0]
+    node.asked("CreateAccount", {"name": name, "administrator": True})
+    assert main(["-c", str(node.config), "account", *command.format(name).split()]) == 0
+    out, err = capsys.readouterr()
+    (line,) = err.splitlines()
+    assert "admin-token list" in line and "other administrators" in line
+    assert "admin-token" not in out

@@ -14,6 +14,10 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_size
 
 _LEVELS: Final = ("read", "write", "owner")
+_REVIEW: Final = (
+    "Warning: the admin tokens, keys and accounts that an administrator made keep working. Review"
+    " `garage-lite admin-token list` and the other administrators in `garage-lite account list`."
+)
 
 
 async def list_accounts(context: Context, api: Api) -> None:
@@ -49,7 +53,10 @@ async def allow(context: Context, api: Api) -> None:
 async def deny(context: Context, api: Api) -> None:
     settings = {"createBucket": False} if context.values["create_bucket"] else {}
     levels = [level for level in _LEVELS if context.values[level]]
+    before = await _call(context, api, "GetAccountInfo") if context.values["admin"] else None
     account = await _change(context, api, settings, levels[:1], enabled=False)
+    if before is not None:
+        _remind(before)
     if account["administrator"]:
         print("Warning: an administrator can still do everything.", file=sys.stderr)
     elif account["hasPolicy"]:
@@ -82,7 +89,9 @@ async def reset(context: Context, api: Api) -> None:
 
 
 async def disable(context: Context, api: Api) -> None:
-    _print(await _call(context, api, "UpdateAccount", disabled=True))
+    account = await _call(context, api, "UpdateAccount", disabled=True)
+    _print(account)
+    _remind(account)
 
 
 async def enable(context: Context, api: Api) -> None:
@@ -90,10 +99,17 @@ async def enable(context: Context, api: Api) -> None:
 
 
 async def delete(context: Context, api: Api) -> None:
-    name = printable((await _call(context, api, "GetAccountInfo"))["name"])
+    account = await _call(context, api, "GetAccountInfo")
+    name = printable(account["name"])
     context.require_yes(f"This deletes {name} with its keys and share links. Add --yes to go on.")
     await _call(context, api, "DeleteAccount")
     print(f"The account {name} is deleted. Its buckets and files stay.")
+    _remind(account)
+
+
+def _remind(account: dict[str, Any]) -> None:
+    if account["administrator"]:
+        print(_REVIEW, file=sys.stderr)
 
 
 async def policy(context: Context, api: Api) -> None:
