@@ -87,14 +87,17 @@ def test_admin_counts_as_an_administrator_on_every_node_while_its_own_is_up(tmp_
         cluster.start()
         first, second, third = cluster.nodes
         boss = new_member(first, "boss", administrator=True)
+        disable = {"name": "boss", "disabled": True}
         with pytest.raises(AssertionError, match="last administrator"):
-            second.cli("account", "disable", "boss")
+            second.cli("account", "deny", "boss", "--admin")
+        assert boss.call("POST", "/v2/UpdateAccount", disable).status == 400
         code = re.findall(r"\b[A-Z0-9]{4}-[A-Z0-9]{4}\b", third.cli("setup-code"))[0]
         claim = {"code": code, "password": PASSWORD}
         assert Visitor(third).call("POST", "/setup/claim", form=claim).status == 303
-        second.cli("account", "disable", "boss")
+        boss.ask("POST", "/v2/UpdateAccount", disable)
         assert boss.status == 401
         second.cli("account", "enable", "boss")
         third.kill()
         with pytest.raises(AssertionError, match="last administrator"):
             second.asked("DeleteAccount", {"name": "boss"})
+        assert second.asked("UpdateAccount", disable)["state"] == "disabled"

@@ -53,6 +53,6 @@ def test_logins_and_a_stored_conflict_during_an_upgrade(released_tree, tmp_path)
         assert [each.status for each in (ann, *elsewhere)] == [200, 401, 401]
         assert Visitor(old).log_in("ann", code=code).status == 303
         with pytest.raises(AssertionError, match="last administrator"):
-            plain.cli("account", "disable", "owner")
+            plain.cli("account", "deny", "owner", "--admin")
     finally:
         cluster.stop()

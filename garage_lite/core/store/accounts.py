@@ -110,7 +110,8 @@ class Accounts:
         """Store `change(current, timestamp)`, which may run twice, and may refuse by raising.
 
         Without a quorum nothing changes, unless the change `is_urgent`. Both raise Unavailable.
-        Raises NotAllowedHere if no administrator would remain, counting each node's `admin`.
+        Raises NotAllowedHere if it demotes or deletes the last administrator, counting each node's
+        `admin`. Disabling is allowed, because the command line or a token can undo it.
         """
         if not is_urgent:
             self._require_quorum()
@@ -120,14 +121,14 @@ class Accounts:
         def edit(view: View, stamp: int) -> list[Update]:
             before = stored_account(view, account.id)
             made[:] = [change(before, stamp)]
-            if _administers(before) and not _administers(made[0]) and not has_node_admin:
+            if _administers(before) and not made[0].is_admin and not has_node_admin:
                 self._require_other_admin(view, before)
             return [account_update(made[0])]
 
         try:
             await write_edit(self._tables, edit)
         except _LastAdministrator:
-            has_node_admin = self._has_node_admin is not None and await self._has_node_admin()
+            has_node_admin = await self._can_node_admin_log_in()
             if not has_node_admin:
                 raise
             await write_edit(self._tables, edit)
@@ -158,14 +159,27 @@ class Accounts:
                 )
             ) from error
 
+    async def is_last_administrator(self, account: Account) -> bool:
+        """Return whether there is no other active administrator, counting each node's `admin`."""
+        if self._has_other_admin(self._tables.latest(), account):
+            return False
+        return not await self._can_node_admin_log_in()
+
+    async def _can_node_admin_log_in(self) -> bool:
+        return self._has_node_admin is not None and await self._has_node_admin()
+
+    def _has_other_admin(self, view: View, account: Account) -> bool:
+        others = (each for each in self._catalog.accounts() if each.id != account.id)
+        return any(_administers(account_row(view, folded(each.name))) for each in others)
+
     def _require_other_admin(self, view: View, leaving: Account) -> None:
-        others = (each for each in self._catalog.accounts() if each.id != leaving.id)
-        if not any(_administers(account_row(view, folded(each.name))) for each in others):
+        if not self._has_other_admin(view, leaving):
             raise _LastAdministrator(
                 coded(
                     "account.last_admin",
                     "{name} is the last administrator. Make another account an administrator"
-                    " first, or give admin a password with the code from `garage-lite setup-code`.",
+                    " first, or give admin a password with the code from `garage-lite setup-code`."
+                    " To end their access at once, use `garage-lite account disable`.",
                     name=leaving.name,
                 )
             )

@@ -32,6 +32,7 @@ from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOr
 from garage_lite.web.console.handlers import audit
 from garage_lite.web.console.handlers.credentials import (
     identify,
+    refuse_own_lockout,
     refuse_own_reset,
     require_password,
 )
@@ -183,6 +184,8 @@ async def _call_operation(ctx: RequestContext, name: str, parameters: Any) -> An
     if not ctx.is_member:
         if name == "ResetAccount":
             refuse_own_reset(ctx, parameters)
+        elif name == "UpdateAccount":
+            await refuse_own_lockout(ctx, parameters)
         return await call(ctx.node.admin, name, parameters)
     from garage_lite.web.console.handlers.member_operations import call_as_member
 

@@ -160,17 +160,23 @@ def test_admin_can_remove_the_only_named_administrator(node, operation):
         node.asked(operation, fields | {"name": "admin"})
 
 
-def test_the_last_administrator_stays_while_admin_has_no_password(node):
+def test_while_admin_has_no_password_the_last_administrator_can_only_be_disabled(node):
     remove_administrators(node)
-    node.asked("CreateAccount", {"name": "boss", "administrator": True})
+    boss, disable = new_member(node, "boss", administrator=True), {"name": "Boss", "disabled": True}
     node.cli("reset-admin")
     try:
-        for operation, fields in REMOVALS.items():
-            with pytest.raises(AssertionError, match=r"account\.last_admin"):
-                node.asked(operation, {"name": "boss", **fields})
+        for operation in ("SetAccountAdministrator", "DeleteAccount"):
+            with pytest.raises(AssertionError, match=r"account disable.*account\.last_admin"):
+                node.asked(operation, {"name": "boss", **REMOVALS[operation]})
+        refusal = boss.call("POST", "/v2/UpdateAccount", disable)
+        assert refusal.status == 400 and "last administrator" in refusal.json["message"]
+        assert boss.status == 200
+        assert node.asked("UpdateAccount", disable)["state"] == "disabled"
+        assert boss.status == 401
+        node.asked("UpdateAccount", disable | {"disabled": False})
         node.asked("CreateAccount", {"name": "deputy", "administrator": True})
-        disabled = node.asked("UpdateAccount", {"name": "boss", "disabled": True})
-        assert disabled["state"] == "disabled"
+        assert boss.log_in("boss").status == 303
+        assert boss.ask("POST", "/v2/UpdateAccount", disable)["state"] == "disabled"
     finally:
         Visitor(node).call("GET", "/login")  # applies the reset
         node.claim()

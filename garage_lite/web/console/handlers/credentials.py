@@ -11,7 +11,7 @@ import logging
 from garage_lite.core.errors import AccessDenied, Unavailable
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded
 from garage_lite.core.text.normalize import composed, plain
-from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.auth.account import PASSWORD_PASSES
 from garage_lite.web.console.auth.local_network import is_local_client
@@ -150,12 +150,23 @@ def require_code(ctx: RequestContext, typed: object) -> SecondFactor | None:
     return after
 
 
+def _names_own_account(ctx: RequestContext, parameters: object) -> bool:
+    name = parameters.get("name") if isinstance(parameters, dict) else None
+    return ctx.account is not None and folded(str(name)) == folded(ctx.account.name)
+
+
 def refuse_own_reset(ctx: RequestContext, parameters: object) -> None:
     """Raise AdminError if ResetAccount would remove the user's own second factor without a code."""
-    name = parameters.get("name") if isinstance(parameters, dict) else None
-    is_own = ctx.account is not None and folded(str(name)) == folded(ctx.account.name)
-    if is_own and second_factor_of(ctx, ctx.account) is not None:
+    if _names_own_account(ctx, parameters) and second_factor_of(ctx, ctx.account) is not None:
         raise AdminError("AccessDenied", ctx.t("welcome.own_reset"))
+
+
+async def refuse_own_lockout(ctx: RequestContext, parameters: object) -> None:
+    """Raise AdminError if UpdateAccount would disable the last administrator's own account."""
+    disables = isinstance(parameters, dict) and parameters.get("disabled") is True
+    own = ctx.account if disables and _names_own_account(ctx, parameters) else None
+    if own is not None and await ctx.node.admin.accounts.is_last_administrator(own):
+        raise bad_request(ctx.t("welcome.own_disable"))
 
 
 async def use_code(ctx: RequestContext, account: Account | None, typed: str) -> bool:
