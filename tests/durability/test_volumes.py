@@ -187,8 +187,12 @@ def test_modes_that_a_platform_has_changed(tmp_path):
 
 def refusal(box: Box) -> str:
     done = box.run("server")
-    (message,) = [line for line in done.stderr.splitlines() if line.startswith("Error: ")]
-    assert done.returncode == 1 and "Traceback" not in done.stderr and "doctor" not in message
+    return error_of(done.returncode, done.stderr)
+
+
+def error_of(status: int, log: str) -> str:
+    (message,) = [line for line in log.splitlines() if line.startswith("Error: ")]
+    assert status == 1 and "Traceback" not in log and "doctor" not in message
     return message
 
 
@@ -221,10 +225,17 @@ def test_a_first_start_on_a_full_disk_does_not_stop_the_second(tmp_path, free_ki
         box.log = tmp_path / "log"
         fill_up(disk / "other")
         os.truncate(disk / "other", (disk / "other").stat().st_size - free_kib * 1024)
-        message = refusal(box)
-        assert str(box.volume) in message and re.search("is full|No space left", message)
-        (disk / "other").unlink()
         try:
+            box.launch()
+            until(lambda: box.process.poll() is not None or " is ready" in box.log_tail())
+            if box.process.poll() is None:  # With nearly enough room, the order of writes decides.
+                assert free_kib == 1000 and "disk is full" in box.log_tail()
+                box.stop()
+            else:
+                message = error_of(box.process.returncode, box.log_tail())
+                assert str(box.volume) in message and re.search("is full|No space left", message)
+                box.kill()
+            (disk / "other").unlink()
             box.start()
             box.store()
             assert "is tmpfs, which is in memory" in box.log_tail()
