@@ -91,7 +91,8 @@ def source_messages(root):
     found = set()
     for path in root.rglob("*.py"):
         if "cli" not in path.relative_to(root).parts:
-            nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
+            tree = ast.parse(path.read_text(encoding="utf-8"))
+            nodes = [n for n in ast.walk(tree) if isinstance(n, (ast.Constant, ast.JoinedStr))]
             parts = {
                 id(p) for node in nodes if isinstance(node, ast.JoinedStr) for p in node.values
             }
