@@ -23,7 +23,7 @@ from garage_lite.core.block.markers import (
     encode_remembered,
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
-from garage_lite.core.block.resync import entry_key
+from garage_lite.core.block.resync import lost_key
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
 from garage_lite.core.disk.high_water import forget_marks, older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
@@ -32,7 +32,15 @@ from garage_lite.core.disk.lsm.repair import NewRows, repair
 from garage_lite.core.disk.pack.doctor import INDEX_CHECK, PackCheck
 from garage_lite.core.errors import DataDirError, NodeError, StorageFailed
 from garage_lite.core.findings import Finding, Findings, Severity
-from garage_lite.core.health.losses import Loss, LossKind, with_loss, without
+from garage_lite.core.health.losses import (
+    ACCEPTED_BLOCKS_STATE,
+    AcceptedBlocks,
+    Loss,
+    LossKind,
+    unaccepted,
+    with_loss,
+    without,
+)
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -263,12 +271,17 @@ def _check_contents(
             findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
             add([record])
 
-    may_lag = _lag_rule(found, lookup, owner)
+    # A loss may explain whatever is absent, so that nothing counts as behind.
+    losses = read_losses(offline_node.files, offline_node.metadata_dir)
+    has_loss = found.losses or found.manifest.damage or unaccepted(losses)
+    sources = None if has_loss else lookup
+    may_lag, may_arrive = _lag_rule(sources, owner), partial(_has_other_source, sources, owner)
+    accepted = AcceptedBlocks(_state(found, f"state/{ACCEPTED_BLOCKS_STATE}", Findings()) or b"")
 
     def place_of_block(block: BlockHash) -> BlockPresence:
         if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):
             return BlockPresence.ELSEWHERE
-        return _presence(found, blocks, packs, block, may_lag)
+        return _presence(found, blocks, packs, accepted, block, may_arrive)
 
     now_us = offline_node.clock.now_us()
     checked = check_rows(
@@ -306,33 +319,43 @@ def _check_contents(
     _record_loss(offline_node, found, result, is_rebuilt=new.replace_all_lost)
 
 
-def _lag_rule(found: ExaminedStore, lookup: Lookup | None, owner: bytes | None) -> MayLag:
-    """A node may lag in the partitions that another node stores too, also during a layout change.
-
-    If its files have lost rows, the loss explains what is absent, and it all counts as damage.
-    """
-    if lookup is None or owner is None or found.losses or found.manifest.damage:
+def _lag_rule(lookup: Lookup | None, owner: bytes | None) -> MayLag:
+    """A node may lag in the partitions that another node stores in any active layout version."""
+    if lookup is None or owner is None:
         return lambda partition, data: False
     others = [node for node in lookup.nodes if node != owner]
     return lambda partition, data: any(lookup.holds(node, partition, data=data) for node in others)
 
 
+def _has_other_source(lookup: Lookup | None, owner: bytes | None, block: BlockHash) -> bool:
+    """Blocks keep moving after a layout change has ended, so former replicas count too."""
+    if lookup is None or owner is None:
+        return False
+    return any(node != owner for node in lookup.block_readers(partition_of(block), lambda _: 0.0))
+
+
 def _presence(
-    found: ExaminedStore, blocks: BlockCheck, packs: PackCheck, block: BlockHash, may_lag: MayLag
+    found: ExaminedStore,
+    blocks: BlockCheck,
+    packs: PackCheck,
+    accepted: AcceptedBlocks,
+    block: BlockHash,
+    may_arrive: Callable[[BlockHash], bool],
 ) -> BlockPresence:
-    if packs.has(block) or blocks.has(block):
-        return BlockPresence.HERE
-    if packs.find(block, may_lag=may_lag(partition_of(block), True)):
+    if packs.has(block) or blocks.has(block) or packs.find(block, may_lag=may_arrive(block)):
         return BlockPresence.HERE
     if packs.is_corrupt(block) or blocks.is_corrupt(block):
         return BlockPresence.CORRUPT
-    # Single block files have no index, but a reference that comes without its block queues a fetch.
-    had_file = (
-        (found.manifest.format < FORMAT or blocks.counted > 0)
-        and _is_referenced(found, block)
-        and found.get(entry_key(block)) is None
-    )
-    return BlockPresence.GONE if packs.is_indexed(block) or had_file else BlockPresence.MISSING
+    if packs.is_indexed(block) or block in accepted or _is_marked_lost(found, block):
+        return BlockPresence.GONE
+    return BlockPresence.AWAITED if may_arrive(block) else BlockPresence.MISSING
+
+
+def _is_marked_lost(found: ExaminedStore, block: BlockHash) -> bool:
+    try:
+        return found.get(lost_key(block)) is not None
+    except StorageFailed:  # The check of the files reports it, and then nothing counts as behind.
+        return False
 
 
 def _check_blocks(

@@ -7,10 +7,17 @@ import asyncio
 import pytest
 
 from garage_lite.cli.local import doctor as command
+from garage_lite.core.block.pack_index import INDEX_TABLES
+from garage_lite.core.block.resync import ARRIVAL_US
+from garage_lite.core.disk.losses import record_loss
 from garage_lite.core.findings import Severity
+from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.net.rpc.identity import SECRET_NAME
+from garage_lite.core.workers.block.resync import ResyncQueue
 from tests.durability.damage_world import (
     DATA,
+    META,
     METALOG,
     REDUNDANT_FILES,
     Machine,
@@ -19,12 +26,13 @@ from tests.durability.damage_world import (
     matching,
     stored_on,
 )
+from tests.services.backup.world import CONFIG_FILE
 from tests.sim.harness.loop import run
 
 pytestmark = pytest.mark.tier("simulated-disks")
 
 THREE_COPIES, ONE_COPY, SINGLE = (3, 3), (3, 1), (1, 1)
-PACK_TABLES = (Table.BLOCK_LOCATION, Table.PACK_RECORD, Table.PACK_STATE, Table.PACK_GARBAGE)
+PACK_TABLES = (*INDEX_TABLES, Table.LOST_BLOCK)
 ABSENT = {
     "pages": ((Table.PAGE,), "object"),
     "part lists": ((Table.PART_LIST,), "object"),
@@ -51,6 +59,9 @@ async def remove_rows(machine, *tables):
     """Leave the machine stopped, with intact files that have no row of these tables."""
 
     async def remove(node):
+        if Table.BLOCK_LOCATION in tables:  # as if the references had just arrived
+            async for block in node.workers.store.referenced():
+                await node.workers.store.queue_resync(block, ARRIVAL_US)
         for table in tables:
             await node.metadata.drop_range(bytes((table,)), bytes((table + 1,)))
 
@@ -149,6 +160,131 @@ def test_a_block_that_the_index_has_is_damage_when_it_is_gone():
         assert checks(result, Severity.DAMAGE) == {"block"} and not result.findings.is_behind
 
     simulate(test)
+
+
+async def run_alone(machine, seconds=30):
+    await machine.start()
+    await asyncio.sleep(seconds)
+    await machine.stop()
+
+
+def verdict(machine, *, repair=False):
+    """Return the checks of the rows that found damage, and those that found the node behind."""
+    result = machine.doctor(repair=repair, verify=True)
+    return checks(result, Severity.DAMAGE) - {"block file"}, checks(result, Severity.BEHIND)
+
+
+def stored_rows(machine, table):
+    return machine.doctor(repair=False).facts["rows"].get(f"{table:#04x}", 0)
+
+
+LOST, BEHIND, SOUND = ({"block"}, set()), (set(), {"block"}), (set(), set())
+
+
+def zero_packs(machine):
+    for path in matching(machine.files, rf"{DATA}/packs/.*\.pack"):
+        machine.host.write(path, bytes(len(machine.files.disk.file(path).content)))
+
+
+@pytest.mark.parametrize(("lose", "is_repaired_first"), [(remove_packs, False), (zero_packs, True)])
+def test_a_block_that_was_here_is_damage_until_it_is_back(lose, is_repaired_first):
+    async def test(site):
+        machine = site.first
+        lose(machine)
+        assert verdict(machine, repair=is_repaired_first) == LOST
+        for repair in (False, True, False):
+            await run_alone(machine)
+            assert verdict(machine, repair=repair) == LOST
+        await site.start_others()
+        await machine.start()
+        await site.pass_time((660, 660))
+        await site.stop()
+        assert verdict(machine) == SOUND and not stored_rows(machine, Table.LOST_BLOCK)
+
+    simulate(test)
+
+
+def test_a_vanished_block_without_an_index_row_stays_damage():
+    """Single block files have no index."""
+
+    async def test(site):
+        await remove_rows(site.first, *PACK_TABLES, Table.RESYNC, Table.RESYNC_DUE)
+        assert verdict(site.first) == LOST
+        await run_alone(site.first)
+        assert stored_rows(site.first, Table.RESYNC) and verdict(site.first) == LOST
+
+    simulate(test)
+
+
+def test_a_block_that_never_arrived_is_damage_once_no_node_has_it():
+    async def test(site):
+        for machine in site.nodes:
+            await remove_rows(machine, *PACK_TABLES)
+        await run_alone(site.first)
+        assert verdict(site.first) == BEHIND  # The fetches failed only for lack of a connection.
+        await site.start_others()
+        await site.first.start()
+        await site.pass_time((660,))
+        await site.stop()
+        assert verdict(site.first) == LOST
+        await site.first.start()
+        await site.accept_losses()
+        await site.stop()
+        assert not site.first.doctor(repair=False).open_losses and verdict(site.first) == LOST
+        await remove_rows(site.first, Table.LOST_BLOCK)  # Version 0.2.0 does not write them.
+        assert verdict(site.first) == LOST
+
+    simulate(test)
+
+
+def test_a_node_with_an_open_loss_is_neither_behind_nor_called_sound(capsys):
+    async def test(site):
+        loss = Loss(LossKind.MISSING_BLOCKS, 1, ("4 blocks missing or corrupt",))
+        await remove_rows(site.first, *PACK_TABLES)
+        for machine, expected in zip(site.nodes, (LOST, SOUND), strict=False):
+            record_loss(machine.files, META, loss, ())
+            assert verdict(machine) == expected
+            command._print(machine.doctor(repair=False), repaired=False, verified=False)
+
+    simulate(test)
+    shown = capsys.readouterr().out
+    assert "has recorded a loss" in shown and "Sound" not in shown and "normal" not in shown
+
+
+@pytest.mark.parametrize("keeps_old", [True, False])
+def test_a_new_node_is_behind_while_the_only_copies_move_to_it(keeps_old, monkeypatch):
+    async def no_step(queue):
+        return 0
+
+    async def test(site):
+        new = Machine(site, 1)
+        site.nodes.append(new)
+        new.clock.skew_us = site.first.clock.skew_us
+        new.host.write(CONFIG_FILE, site.stored.read(CONFIG_FILE))
+        new.host.write(f"{META}/{SECRET_NAME}", new.key.secret)
+        await site.first.start()
+        await new.start()
+        await site.spread_layout()
+        await asyncio.sleep(40)
+        with monkeypatch.context() as patch:
+            patch.setattr(ResyncQueue, "step", no_step)
+            await site.change_layout(0, (0, 1) if keeps_old else (1,))
+            await site.until(lambda: new.running.layout.history.floor == 2, 600)
+            await site.stop()
+        assert verdict(new) == BEHIND
+        await run_alone(new)
+        assert verdict(new, repair=True) == BEHIND
+        await site.first.start()
+        await new.start()
+        await site.pass_time((660, 660))
+        await site.stop()
+        assert verdict(new) == SOUND
+        remove_packs(new)
+        assert verdict(new) == LOST
+        await run_alone(new)
+        assert verdict(new) == LOST
+
+    simulate(test, SINGLE)
 
 
 def test_a_corrupt_block_is_damage_on_a_replica_that_is_behind():

@@ -139,7 +139,12 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     looked = (
         f"{format_count(rows, 'row')} and {format_count(result.facts['blockFiles'], 'block file')}"
     )
-    if findings.sound and result.warnings:
+    if findings.sound and result.open_losses:
+        print(
+            f"Checked {looked}. No new damage, but this node has recorded a loss: start it, and"
+            " check `garage-lite troubles`."
+        )
+    elif findings.sound and result.warnings:
         print(f"Sound: {looked}, but the last writes may be missing.")
     elif findings.sound and findings.is_behind:
         print(f"Sound: {looked}, but this copy is incomplete.")
@@ -147,7 +152,9 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
         print(f"Sound: {looked}.")
     else:
         print(f"Checked {looked}. {_advice(result, repaired)}")
-    if findings.is_behind:
+    if findings.is_behind and not findings.sound:
+        print("The doctor cannot see whether the other nodes have what is not caught up.")
+    elif findings.is_behind:
         print(
             "What is not caught up is normal for a node that missed some writes. The doctor cannot"
             " see whether the other nodes have that data: start this node to let it catch up, and"

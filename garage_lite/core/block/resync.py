@@ -2,6 +2,7 @@
 
     RESYNC_DUE   due time, us | block hash   -> 01          index in order of due time
     RESYNC       block hash                  -> [1, due, errors, unreferenced since]
+    LOST_BLOCK   block hash                  -> 01          it was here, or no node has it
 
 A block is queued without reading anything first. Both rows are written in the same WAL record as
 the change that requires the check. An index row may therefore be stale. It is valid only while the
@@ -9,6 +10,9 @@ block's RESYNC row exists and is due at the same time or later.
 
 As a result, an earlier check is never lost to a later one. A later check is replaced by an earlier
 one, which restarts the deletion delay if the block turns out to be unreferenced.
+
+A LOST_BLOCK row tells the doctor that a queued block is not just late. It is removed with the
+entry, and means nothing while the block is present. Releases up to 0.2.0 ignore it.
 
 The decision is a pure function of the queue entry, the block's state and the time. Retries back off
 as in Garage, from 60 s doubling up to 64 min.
@@ -82,6 +86,10 @@ def entry_key(block: BlockHash) -> bytes:
     return local_row(Table.RESYNC, block)
 
 
+def lost_key(block: BlockHash) -> bytes:
+    return local_row(Table.LOST_BLOCK, block)
+
+
 def due_key(due_us: int, block: BlockHash) -> bytes:
     return local_row(Table.RESYNC_DUE, due_us.to_bytes(8, "big") + block)
 
@@ -102,6 +110,11 @@ def resync_rows(
     """
     entry = ResyncEntry(due_us, errors, unreferenced_since_us)
     return [(due_key(due_us, block), _QUEUED), (entry_key(block), entry.encode())]
+
+
+def lost_rows(block: BlockHash) -> list[Row]:
+    """Return the rows that mark a queued block as lost."""
+    return [(lost_key(block), _QUEUED)]
 
 
 def deletion_rows(block: BlockHash, now_us: int) -> list[Row]:
@@ -130,10 +143,11 @@ def stale_rows(block: BlockHash, due_us: int) -> list[Row]:
     return [(due_key(due_us, block), _DROP)]
 
 
-def dequeue_rows(block: BlockHash, due_us: int) -> list[Row]:
+def dequeue_rows(block: BlockHash, due_us: int, *, is_lost: bool = False) -> list[Row]:
     """Return the rows that dequeue a block that needs no more work. Its index row is at
-    `due_us`."""
-    return [(due_key(due_us, block), _DROP), (entry_key(block), _DROP)]
+    `due_us`, and `is_lost` says whether it is marked as lost."""
+    rows = [(due_key(due_us, block), _DROP), (entry_key(block), _DROP)]
+    return [*rows, (lost_key(block), _DROP)] if is_lost else rows
 
 
 def requeued_rows(block: BlockHash, old_due_us: int, entry: ResyncEntry) -> list[Row]:

@@ -28,7 +28,10 @@ OBJECTS_MAX: Final = 1000
 """Maximum number of names in a loss. Fewer are stored if they do not fit into a copy."""
 ACCEPTED_STATE: Final = "loss accepted"
 """The node's state with the time, in decimal milliseconds, up to which lost rows are accepted."""
+ACCEPTED_BLOCKS_STATE: Final = "accepted missing blocks"
+"""The node's state with the `AcceptedBlocks`."""
 DETAILS_MAX: Final = 5
+_PREFIX_BYTES: Final = 6
 _DETAIL_CHARACTERS_MAX: Final = 300
 _CHECKSUM_BYTES: Final = 16
 _HEADER_BYTES: Final = _CHECKSUM_BYTES + 4
@@ -77,6 +80,20 @@ class Loss:
     """The position that the newer metadata had reached, for OLDER_METADATA, if it is known."""
     is_unchanged: bool = False
     """Whether the node has stopped and no client has changed the older metadata."""
+
+
+class AcceptedBlocks:
+    """The blocks whose loss the owner has accepted, known by the start of their hashes."""
+
+    def __init__(self, row: bytes) -> None:
+        self._prefixes = {row[at : at + _PREFIX_BYTES] for at in range(0, len(row), _PREFIX_BYTES)}
+
+    def __contains__(self, block: bytes) -> bool:
+        return block[:_PREFIX_BYTES] in self._prefixes
+
+    @staticmethod
+    def encode(blocks: Iterable[bytes]) -> bytes:
+        return b"".join(sorted(block[:_PREFIX_BYTES] for block in blocks))
 
 
 def unaccepted(losses: Iterable[Loss]) -> Loss | None:

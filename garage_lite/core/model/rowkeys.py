@@ -113,6 +113,8 @@ class Table(IntEnum):
     PACK_GARBAGE = 0x8C
     NOTIFICATION = 0x8D
     """Queued event notifications (see core/model/notifications/events.py)."""
+    LOST_BLOCK = 0x8E
+    """The queued blocks that are lost, and not just late (see core/block/resync.py)."""
 
 
 class CascadeKind:

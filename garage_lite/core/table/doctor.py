@@ -22,7 +22,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
-from garage_lite.core.block.resync import ResyncEntry, due_key, entry_key, resync_rows
+from garage_lite.core.block.resync import (
+    ResyncEntry,
+    due_key,
+    entry_key,
+    lost_key,
+    lost_rows,
+    resync_rows,
+)
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import FINDINGS_MAX, Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId, partition_of
@@ -88,10 +95,12 @@ class BlockPresence(Enum):
     """The local status of a block that an object needs."""
 
     HERE = "here"
+    AWAITED = "awaited"
+    """This node has no record of a loss, and another node may have the block."""
     MISSING = "missing"
-    """Nothing shows that this node has stored the block."""
+    """This node has no record that it stored the block, but no other node can have it."""
     GONE = "gone"
-    """This node has recorded that it stored the block."""
+    """This node has recorded that it stored the block, or that no node has it."""
     CORRUPT = "corrupt"
     ELSEWHERE = "elsewhere"
     """The block is assigned to other nodes."""
@@ -153,6 +162,11 @@ def _scan(rows: RowSource, table: Table | None) -> Iterator[tuple[bytes, bytes]]
         yield from zip(keys, values, strict=True)
 
 
+def _absence(block: BlockHash, presence: BlockPresence) -> str:
+    state = "corrupt" if presence is BlockPresence.CORRUPT else "missing"
+    return f"block {block.hex()} is {state} here"
+
+
 class _WriterView:
     """A `RowSource` as the `View` that triggers read."""
 
@@ -204,6 +218,8 @@ class _RowChecker:
         self._unreadable: list[str] = []
         self._unreadable_count = 0
         self._last_unreadable = b""
+        self._last_block = b""
+        """The last block that was checked for a reference alone."""
         self._items = b""
         """The key prefix of the K2V items being counted."""
         self._counts = Counts()
@@ -233,6 +249,8 @@ class _RowChecker:
                 self._item(key, decoded)
             elif table == Table.K2V_COUNTER:
                 self._k2v_counter(key, decoded)
+            elif table == Table.BLOCK_REF and self._has_peers:
+                self._reference(key, decoded)
             elif table == Table.RESYNC:
                 self._resync_entry(key, decoded)
         except StorageFailed:  # The check of the files, or that of the other row, reports it.
@@ -340,14 +358,14 @@ class _RowChecker:
             is_released and self._row_may_lag(key)
         )
         if presence is not BlockPresence.HERE:
-            state = "corrupt" if presence is BlockPresence.CORRUPT else "missing"
-            is_awaited = may_lag and presence is BlockPresence.MISSING
-            text = f"block {block.hex()} is {state} here"
-            self._report_unreadable(key, text, "block", may_lag=is_awaited)
-            if self._rows.get(entry_key(block)) is None:
-                self._correct(
-                    "missing blocks queued to be fetched", resync_rows(block, self._now_us)
-                )
+            # A reference that arrives without its block queues a fetch, so this block was here.
+            if stored is not None and not is_released and not self._is_queued(block):
+                presence = presence if presence is BlockPresence.CORRUPT else BlockPresence.GONE
+            is_awaited = presence is BlockPresence.AWAITED or (
+                presence is BlockPresence.MISSING and is_released and may_lag
+            )
+            self._report_unreadable(key, _absence(block, presence), "block", may_lag=is_awaited)
+            self._queue_fetch(block, presence)
         if stored is None or is_released:
             text = f"its block {block.hex()} has no reference on this node"
             self._findings.incomplete(REFERENCE_CHECK, self._name(key), text, may_lag=may_lag)
@@ -356,6 +374,33 @@ class _RowChecker:
                 self._correct(
                     "block references rebuilt", [(row, BlockRef(bucket_of(key)).encode())]
                 )
+
+    def _reference(self, key: bytes, reference: BlockRef) -> None:
+        """Check the block of a reference whose object is on other nodes, or has not arrived.
+
+        The write may never have finished, so only a block that is known to be lost is damage.
+        """
+        block, data = BlockHash(rowkeys.block_of(key)), DataId(key[rowkeys.TRAILING_ID])
+        if reference.deleted or block == self._last_block:
+            return
+        if self._rows.with_prefix(rowkeys.pages_prefix(reference.bucket, data)):
+            return
+        self._last_block, presence = block, self._block_presence(block)
+        is_awaited = presence is BlockPresence.AWAITED and self._is_queued(block)
+        if is_awaited or presence in (BlockPresence.GONE, BlockPresence.CORRUPT):
+            where = f"bucket {self._catalog.name(reference.bucket)}"
+            self._findings.incomplete("block", where, _absence(block, presence), may_lag=is_awaited)
+            self._queue_fetch(block, presence)
+
+    def _is_queued(self, block: BlockHash) -> bool:
+        return self._rows.get(entry_key(block)) is not None
+
+    def _queue_fetch(self, block: BlockHash, presence: BlockPresence) -> None:
+        if not self._is_queued(block):
+            self._correct("missing blocks queued to be fetched", resync_rows(block, self._now_us))
+        # The repair may remove the only other sign that the block was here.
+        if presence is BlockPresence.GONE and self._rows.get(lost_key(block)) is None:
+            self._add(lost_rows(block))
 
     # --- older states that would delete data
 

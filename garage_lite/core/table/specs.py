@@ -324,6 +324,7 @@ _DECLARATIONS: Final = (
     TableSpec(Table.PACK_STATE, decode=_value(PackState.decode)),
     TableSpec(Table.PACK_GARBAGE),
     TableSpec(Table.NOTIFICATION),
+    TableSpec(Table.LOST_BLOCK),
 )
 
 SPECS: Final[Mapping[int, TableSpec]] = {spec.table: spec for spec in _DECLARATIONS}

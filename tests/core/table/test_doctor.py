@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.block.resync import resync_rows
+from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.findings import Findings
@@ -33,6 +33,7 @@ from garage_lite.core.model.rowkeys import (
     CascadeKind,
     Table,
     VersionTimestamp,
+    block_of,
     block_ref_row,
     bucket_state_row,
     cascade_row,
@@ -231,6 +232,7 @@ def test_a_block_is_told_and_asked_for_where_this_node_keeps_it() -> None:
 
         checked = check_rows(DictRows(sound_rows()), place_of, NOW_US, findings)
         queued = [row for each in wanted for row in resync_rows(each, NOW_US)]
+        queued += lost_rows(block) if place is BlockPresence.MISSING else []
         assert corrections(sound_rows(), place_of) == dict(queued)
         assert checked.unreadable == (["photos/big", "photos/parts"] if wanted else [])
         names = {("block", "photos/big"), ("block", "photos/parts")} if wanted else set()
@@ -289,6 +291,11 @@ def lagging(rows: Values, place=here, may_lag=lambda partition, data: True) -> s
     return set(findings.counts)
 
 
+def with_queued_blocks(rows: Values) -> Values:
+    blocks = [BlockHash(block_of(key)) for key in rows if key[0] == Table.BLOCK_REF]
+    return rows | dict(row for block in blocks for row in resync_rows(block, NOW_US))
+
+
 def test_a_replica_may_lack_any_row_that_an_object_needs() -> None:
     checks = {Table.INLINE: "object", Table.PART_LIST: "object", Table.BLOCK_REF: "reference"}
     for key in sound_rows():
@@ -298,9 +305,25 @@ def test_a_replica_may_lack_any_row_that_an_object_needs() -> None:
 
 
 def test_a_replica_may_lack_a_block_unless_it_has_stored_it() -> None:
-    assert lagging(sound_rows(), lambda _: BlockPresence.MISSING) == {("block", "behind")}
+    rows = with_queued_blocks(sound_rows())
+    assert lagging(rows, lambda _: BlockPresence.AWAITED) == {("block", "behind")}
+    for presence in (BlockPresence.MISSING, BlockPresence.GONE, BlockPresence.CORRUPT):
+        assert lagging(rows, lambda _, at=presence: at) == {("block", "damage")}
+
+
+def test_a_referenced_block_that_is_not_queued_was_here() -> None:
+    assert lagging(sound_rows(), lambda _: BlockPresence.AWAITED) == {("block", "damage")}
+
+
+def test_the_block_of_a_reference_without_its_object_is_checked() -> None:
+    unqueued = {key: value for key, value in sound_rows().items() if key[0] == Table.BLOCK_REF}
+    rows = with_queued_blocks(unqueued)
+    assert lagging(rows, lambda _: BlockPresence.AWAITED) == {("block", "behind")}
     for presence in (BlockPresence.GONE, BlockPresence.CORRUPT):
-        assert lagging(sound_rows(), lambda _, at=presence: at) == {("block", "damage")}
+        assert lagging(rows, lambda _, at=presence: at) == {("block", "damage")}
+    # These may be the references of a write that never finished.
+    assert not lagging(rows, lambda _: BlockPresence.MISSING)
+    assert not lagging(unqueued, lambda _: BlockPresence.AWAITED)
 
 
 def test_a_replica_may_have_missed_the_end_of_a_part_and_still_counts_it() -> None:

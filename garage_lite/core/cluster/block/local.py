@@ -16,13 +16,17 @@ from garage_lite.core.block.resync import (
     LocalBlockState,
     ResyncEntry,
     Row,
+    dequeue_rows,
     entry_key,
+    lost_key,
+    lost_rows,
     resync_rows,
 )
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
+from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
 from garage_lite.core.ports import Clock
@@ -92,6 +96,22 @@ class BlockStore:
         stored = self.tables.latest().get(entry_key(block))
         return ResyncEntry.decode(stored) if stored is not None else None
 
+    def dequeue_rows(self, block: BlockHash, due_us: int) -> list[Row]:
+        """Return the rows that dequeue a block, and end its mark as lost if it has one."""
+        try:
+            is_lost = self.tables.latest().get(lost_key(block)) is not None
+        except DamagedRow:
+            is_lost = True
+        return dequeue_rows(block, due_us, is_lost=is_lost)
+
+    def has_vanished(self, block: BlockHash) -> bool:
+        """Return whether a needed block is neither present nor queued. Raises StorageFailed.
+
+        Such a block was here, because a reference that arrives without its block queues a fetch.
+        """
+        state = self.local_state(block)
+        return state.owner and state.live > 0 and not state.present and self.entry(block) is None
+
     async def queue_resync(self, block: BlockHash, after_us: int = 0) -> None:
         """Durably queue a block for resync, due `after_us` from now."""
         await self.write(resync_rows(block, self.clock.now_us() + after_us))
@@ -102,9 +122,8 @@ class BlockStore:
 
         Raises StorageFailed.
         """
-        state = self.local_state(block)
-        if state.owner and state.live and not state.present and self.entry(block) is None:
-            await self.queue_resync(block)
+        if self.has_vanished(block):
+            await self.write(resync_rows(block, self.clock.now_us()) + lost_rows(block))
 
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
         """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""

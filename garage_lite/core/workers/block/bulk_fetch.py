@@ -21,7 +21,7 @@ from typing import Final
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import FETCH_BYTES_MAX, FetchWindow, Tranquilizer
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
-from garage_lite.core.block.resync import Row, dequeue_rows, resync_rows
+from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.bulk import HEADER, LIST, READ, READ_BLOCKS_MAX
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.service import STALL_BACKGROUND_SECONDS
@@ -249,4 +249,4 @@ class BulkFetch:
         entry = self._store.entry(block)
         if entry is None:
             return [] if self._is_wanted(block) else resync_rows(block, self._store.clock.now_us())
-        return dequeue_rows(block, entry.due_us) if self._is_wanted(block) else []
+        return self._store.dequeue_rows(block, entry.due_us) if self._is_wanted(block) else []

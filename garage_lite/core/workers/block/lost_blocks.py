@@ -14,7 +14,14 @@ from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.errors import DamagedRow
-from garage_lite.core.health.losses import Loss, LossKind, with_loss, without
+from garage_lite.core.health.losses import (
+    ACCEPTED_BLOCKS_STATE,
+    AcceptedBlocks,
+    Loss,
+    LossKind,
+    with_loss,
+    without,
+)
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.store.objects.block_users import ObjectUser, users_of
@@ -28,8 +35,6 @@ REST_FACTOR: Final = 20
 """An update scans the affected buckets, so the next one waits this many times as long."""
 _QUICK_US: Final = 50_000
 """An update that takes less needs no rest."""
-_ROW: Final = "accepted missing blocks"
-_PREFIX_BYTES: Final = 6
 
 
 class LostBlocks:
@@ -82,8 +87,8 @@ class LostBlocks:
         self._recorded = blocks if names is not None else frozenset()
         if names is None:
             await self._record.change(lambda losses: without(losses, [KIND]))
-            if not blocks and self._state.get(_ROW):
-                await self._state.set(_ROW, None)
+            if not blocks and self._state.get(ACCEPTED_BLOCKS_STATE):
+                await self._state.set(ACCEPTED_BLOCKS_STATE, None)
             return
         at_ms = old.at_ms if old else self._store.clock.now_ms()
         at_least = "at least " * (len(blocks) >= LISTED_MAX)
@@ -131,13 +136,12 @@ class LostBlocks:
     def _are_accepted(self, blocks: frozenset[BlockHash]) -> bool:
         row = b""
         with suppress(DamagedRow):
-            row = self._state.get(_ROW) or b""
-        accepted = {row[at : at + _PREFIX_BYTES] for at in range(0, len(row), _PREFIX_BYTES)}
-        return all(block[:_PREFIX_BYTES] in accepted for block in blocks)
+            row = self._state.get(ACCEPTED_BLOCKS_STATE) or b""
+        accepted = AcceptedBlocks(row)
+        return all(block in accepted for block in blocks)
 
     async def accept(self) -> None:
         """Remember the blocks of the open loss. Call it before the loss is removed."""
         async with self._updating:
             self._recorded = self._recorded or await self._still_missing()
-            prefixes = sorted(block[:_PREFIX_BYTES] for block in self._recorded)
-            await self._state.set(_ROW, b"".join(prefixes))
+            await self._state.set(ACCEPTED_BLOCKS_STATE, AcceptedBlocks.encode(self._recorded))

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.backoff import backoff
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.pack_index import garbage_row
-from garage_lite.core.block.resync import resync_rows
+from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.block.space import SHORT_SECONDS
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -66,10 +66,11 @@ class PackWorker:
         return state.owner and state.live > 0 and not state.present
 
     def _queue_for_resync(self, block: BlockHash) -> list[Change]:
-        if self._store.entry(block) is not None:
-            return []
-        self._blocks.counts.vanished += 1
-        return [Update(*row) for row in resync_rows(block, self._store.clock.now_us())]
+        rows = lost_rows(block)
+        if self._store.entry(block) is None:
+            self._blocks.counts.vanished += 1
+            rows += resync_rows(block, self._store.clock.now_us())
+        return [Update(*row) for row in rows]
 
     async def work(self) -> StepResult:
         clock = self._store.clock

@@ -25,6 +25,7 @@ from garage_lite.core.block.resync import (
     due_key,
     due_of,
     entry_key,
+    lost_rows,
     resync_rows,
 )
 from garage_lite.core.block.resync_counts import slice_range
@@ -79,7 +80,9 @@ class PresenceCheck:
             now_us = store.clock.now_us()
             new = [block for block in absent if store.entry(block) is None]
             if new:
-                await store.write([row for block in new for row in resync_rows(block, now_us)])
+                await store.write(
+                    [row for one in new for row in resync_rows(one, now_us) + lost_rows(one)]
+                )
                 store.files.counts.vanished += len(new)
                 self._queue.queued(len(new))
                 self._queue.notify()

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
-from garage_lite.core.block.resync import Row, resync_rows
+from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.errors import BlockCorrupt, NodeError
@@ -162,6 +162,9 @@ class BlockRepairWorker:
                 rows[block] = resync_rows(
                     block, now_us, 0, entry.unreferenced_since_us if entry else 0
                 )
+                # For a packed block, the index shows that it was here.
+                if self._store.files.has_single_files and self._store.has_vanished(block):
+                    rows[block] += lost_rows(block)
             if len(rows) >= QUEUE_BLOCKS:
                 break
         if not rows:

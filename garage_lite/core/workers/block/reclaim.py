@@ -20,7 +20,6 @@ from typing import Final
 from garage_lite.core.block.resync import (
     DELETE_DELAY_US,
     ResyncEntry,
-    dequeue_rows,
     due_key,
     due_of,
     is_index_row_valid,
@@ -119,7 +118,7 @@ class ReclaimWorker:
                 return False
             await store.files.delete(block)
             try:
-                await store.write(dequeue_rows(block, due_us), guard)
+                await store.write(store.dequeue_rows(block, due_us), guard)
             except ResyncEntryChanged:
                 # A reference arrived during the deletion, so resync must fetch the block.
                 await store.queue_resync(block)

@@ -12,7 +12,7 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
-from garage_lite.core.block.resync import Row, resync_rows
+from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
@@ -54,18 +54,21 @@ class BlockCountRepair:
     async def _step(self) -> StepResult:
         now_us = self._store.clock.now_us()
         rows: list[Row] = []
-        examined = 0
+        examined = queued = 0
         async for block in self._blocks:
             examined += 1
             if await self._is_wrong(block):
                 rows += resync_rows(block, now_us)
+                queued += 1
+                if self._store.has_vanished(block):
+                    rows += lost_rows(block)
             if examined == BATCH_BLOCKS:
                 break
         if rows:
             await self._store.write(rows)
             self._queue.notify()
         self.counted += examined
-        self.queued += len(rows) // 2
+        self.queued += queued
         if examined:
             return BUSY
         outcome = "incomplete" if self._is_incomplete else "finished"

@@ -27,10 +27,11 @@ from garage_lite.core.block.resync import (
     after_failure,
     decide,
     decide_handoff,
-    dequeue_rows,
     due_key,
     due_of,
     is_index_row_valid,
+    lost_key,
+    lost_rows,
     requeued_rows,
     stale_rows,
 )
@@ -293,8 +294,8 @@ class ResyncQueue:
             except (BlockMissing, Unavailable) as error:
                 if await self._skip_if_unused(block, due_us, entry):
                     return
-                if isinstance(error, BlockMissing) and len(self.not_found) < LISTED_MAX:
-                    self.not_found.add(block)
+                if isinstance(error, BlockMissing):
+                    await self._note_not_found(block)
                 raise
             async with store.locks.hold(block):
                 await store.files.put_stored(block, stored, verify=False)
@@ -303,6 +304,18 @@ class ResyncQueue:
             log.warning("block %s: %s", block.hex(), error.message)
             self.failed += 1
             await self._record_failure(block, due_us)
+
+    async def _note_not_found(self, block: BlockHash) -> None:
+        """Remember that no node has a block that stored data needs."""
+
+        def guard() -> None:
+            if self.store.entry(block) is None:
+                raise ResyncEntryChanged
+
+        if len(self.not_found) < LISTED_MAX:
+            self.not_found.add(block)
+        if self.store.tables.latest().get(lost_key(block)) is None:
+            await self._write(lost_rows(block), guard)
 
     async def _skip_if_unused(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
         """Postpone or dequeue a block that could not be fetched, and return True, unless stored
@@ -315,7 +328,7 @@ class ResyncQueue:
         use = await self._use_of(block)
         if use is BlockUse.STORED_DATA:
             return False
-        rows = dequeue_rows(block, due_us)
+        rows = self.store.dequeue_rows(block, due_us)
         if use is BlockUse.UNFINISHED_WRITE:
             later = ResyncEntry(self.store.clock.now_us() + RETRY_FIRST_US)
             rows = requeued_rows(block, due_us, later)
@@ -390,7 +403,7 @@ class ResyncQueue:
             rows = requeued_rows(block, due_us, entry)
         else:
             # If a later check was requested too, its entry is kept.
-            rows = stale_rows(block, due_us) if later else dequeue_rows(block, due_us)
+            rows = stale_rows(block, due_us) if later else self.store.dequeue_rows(block, due_us)
         await self._write(rows, guard)
 
     async def _record_failure(self, block: BlockHash, due_us: int) -> None:
