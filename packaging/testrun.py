@@ -225,7 +225,9 @@ def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
             environment.say(output.rstrip())
     if status:
         raise SystemExit(f"failed with status {status}: mypy")
-    return _start(_pytest(*pytest_arguments or [_times_option(tiers.STANDARD)])).wait()
+    # Tests wait for a quarter of their time, which a third worker fills on two cores.
+    workers = ["-n3"] if os.cpu_count() == 2 else []
+    return _start(_pytest(*pytest_arguments or [*workers, _times_option(tiers.STANDARD)])).wait()
 
 
 @_stage("programs for the tests")
@@ -395,7 +397,8 @@ def _check_packages() -> None:
 
 def _pytest(*arguments: str) -> list[str]:
     """A pytest command. Later arguments override the defaults."""
-    defaults = ("-n", "auto", "--dist=worksteal", "--durations=15")
+    # tests/process.py has ports for 20 workers, and two runs of the long tier use ports at once.
+    defaults = ("--maxprocesses=8", "-n", "auto", "--dist=worksteal", "--durations=15")
     return [str(VENV / "bin" / "pytest"), *defaults, *arguments]
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import functools
 import gc
+import logging
 import os
 from pathlib import Path
 
@@ -167,6 +168,16 @@ def pytest_runtest_call():
 
 
 pytest_runtest_setup = pytest_runtest_call
+
+
+@pytest.fixture(autouse=True)
+def _restore_log_levels():
+    """A command that runs in this process sets them, which would change what later tests log."""
+    levels = {logger: logger.level for logger in map(logging.getLogger, ("", "garage_lite"))}
+    yield
+    for logger, level in levels.items():
+        if logger.level != level:
+            logger.setLevel(level)
 
 
 def pytest_collection_finish() -> None:

@@ -31,6 +31,7 @@ def strings_matching(pattern):
     return found
 
 
+@pytest.mark.tier("medium")
 def test_hints_name_garage_lite():
     # Scripts written for Garage read this one line. A terminal gets `garage-lite` there too.
     assert strings_matching(GARAGE_COMMAND) == [("cli/remote/layout.py", "garage layout")]

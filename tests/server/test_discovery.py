@@ -274,6 +274,7 @@ def test_the_api_of_a_pod() -> None:
         kubernetes_api({})
 
 
+@pytest.mark.tier("medium")
 async def test_nodes_find_each_other_by_consul() -> None:
     catalog = Catalog()
     async with serving(catalog.answer) as fake, nodes(3) as three:

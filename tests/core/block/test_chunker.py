@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,7 @@ def joined(parts: list[Buffer]) -> bytes:
     return b"".join(bytes(part) for part in parts)
 
 
+@pytest.mark.tier("medium")
 @given(
     st.integers(1, 5000),
     st.lists(st.integers(0, 9000), max_size=30),

@@ -59,6 +59,7 @@ def test_leaves_number_the_folders_of_the_second_level() -> None:
     assert block_format.folder_path("/d", 0xAB0C) == "/d/ab"
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", [1, 1000, 65_536, 1 << 20])
 def test_content_that_shrinks_is_compressed_whatever_its_parts(size: int) -> None:
     stored = packed(cut(TEXT, size))

@@ -58,6 +58,7 @@ def test_every_block_has_one_home_and_shares_follow_the_capacities(
     assert placement == place(list(reversed(given)))
 
 
+@pytest.mark.tier("medium")
 @given(shares(), shares())
 def test_a_change_moves_as_few_slices_as_possible(
     before: list[DirectoryWeight], after: list[DirectoryWeight]
@@ -70,6 +71,7 @@ def test_a_change_moves_as_few_slices_as_possible(
     assert new.shares() == {id: count for id, count in quota.items() if count}
 
 
+@pytest.mark.tier("medium")
 @given(shares(), shares())
 def test_what_moved_is_still_looked_for_where_it_was(
     before: list[DirectoryWeight], after: list[DirectoryWeight]

@@ -205,6 +205,7 @@ def test_books_converge_whatever_the_order(one: Any, two: Any, three: Any) -> No
     assert not (news and again), "gossip dies down"
 
 
+@pytest.mark.tier("medium")
 @given(gossips)
 def test_a_node_holds_no_more_than_its_bounds(told: Any) -> None:
     book = PeerBook(ME)

@@ -263,6 +263,7 @@ async def test_damaged_settings_mean_off(box):
     assert box.service.problem() == service.DAMAGED and not box.releases.requests
 
 
+@pytest.mark.tier("medium")
 async def test_a_package_is_on_trial_until_its_installer_has_decided(box, monkeypatch):
     monkeypatch.setattr(trial, "installed_as", lambda: InstallKind.FOLDER)
     (box.directory / "trial").mkdir()

@@ -85,6 +85,7 @@ async def test_long_values_are_stored_once_however_their_rows_change():
     assert await restored(host) == {**bodies, "twin": bodies["0"]}
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_an_encrypted_backup_shows_neither_names_nor_content():
     host, location = SimHost(), Location(FOLDER, "a passphrase", encrypt=True)
@@ -124,6 +125,7 @@ async def test_a_destination_that_went_back_is_refused_unless_forced():
         assert (await node.back_up()).generation.is_complete
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_node_that_went_back_in_time_reports_a_loss():
     host = await backed_up()
@@ -270,6 +272,7 @@ async def test_damage_to_any_file_is_found_and_repaired(harm):
         assert await restored(host) == OBJECTS
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_one_copy_of_the_index_is_enough_and_a_run_rebuilds_both():
     host = await backed_up()
@@ -507,6 +510,7 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
         assert newest.is_complete and newest.summary.objects == 1 and newer in older
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_new_disk():
     host = SimHost()

@@ -86,6 +86,7 @@ async def test_a_block_that_no_backup_has_is_tried_ever_more_rarely():
         assert running.node.losses.get(LossKind.MISSING_BLOCKS).objects == ("photos/new",)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_full_disk_only_delays_the_healing():
     host = await backed_up()

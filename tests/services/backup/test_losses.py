@@ -148,6 +148,7 @@ async def test_restoring_the_incomplete_backup_brings_its_loss_along():
     await check_kept_until_accepted(other, True, OBJECTS)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_restoring_the_complete_backup_does_not_cost_the_newer_incomplete_one():
     host = await backed_up()

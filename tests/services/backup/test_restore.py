@@ -72,6 +72,7 @@ async def test_every_kind_of_data_comes_back_and_can_be_deleted_again():
     assert doctor(other).reported == []
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_store_continues_where_the_backup_was_made():
     host = await backed_up()

@@ -57,6 +57,7 @@ def test_no_two_keys_or_versions_share_a_path(keys):
     assert len(set(paths)) == len(paths)
 
 
+@pytest.mark.tier("medium")
 @given(KEYS)
 def test_a_key_that_spells_an_escaped_name_in_another_case_does_not_get_it(key):
     escaped = path(key, is_prefix=True)

@@ -83,6 +83,7 @@ async def test_a_recovery_sees_the_backup_as_it_was(pair, attack):
     assert await recovered(code) == (files, attack is not damage_only_packs)
 
 
+@pytest.mark.tier("medium")
 async def test_a_time_selects_the_state_before_a_valid_but_useless_backup(pair):
     backend, keys = pair[1].backend(), new_keys()
     files = await back_up(backend, keys)
@@ -124,6 +125,7 @@ async def test_a_wrong_passphrase_gets_the_root_that_says_so(pair):
     assert (await recovered(pair[1].friends.recovery_code("host"), "wrong"))[0] == files
 
 
+@pytest.mark.tier("medium")
 async def test_a_host_behind_nat_dials_the_recovery(new_box):
     host, guest = await new_box(is_reachable=False), await new_box()
     await host.friends.add(await guest.invite("host", 0), "guest", SPACE)

@@ -26,6 +26,7 @@ from tests.waiting import until_async
 __all__ = ["p"]
 
 
+@pytest.mark.tier("medium")
 async def test_everything_is_copied_once(p):
     for key in ODD_KEYS:
         await p.put(key, key.encode())
@@ -44,6 +45,7 @@ async def test_everything_is_copied_once(p):
     assert stat.S_IMODE((p.directory / "m.json").stat().st_mode) == 0o600
 
 
+@pytest.mark.tier("medium")
 async def test_old_objects_cost_no_request_but_every_kind_of_change_is_seen(p):
     for key in ("content", "headers", "tags", "same", "lost", "replaced there"):
         await p.put(key, b"old")
@@ -63,6 +65,7 @@ async def test_old_objects_cost_no_request_but_every_kind_of_change_is_seen(p):
     assert await p.remote.get_tags("dst", "tags") == [("a", "b")]
 
 
+@pytest.mark.tier("medium")
 async def test_a_server_with_other_etags_gets_only_differences(p):
     md5 = re.compile(r"(?<=\")[0-9a-f]{32}|(?<=&quot;)[0-9a-f]{32}")
 
@@ -132,6 +135,7 @@ async def test_deletions_propagate_only_on_request_and_only_under_the_prefix(p):
     assert list(await p.copies()) == ["box/b", "boxes"]
 
 
+@pytest.mark.tier("medium")
 async def test_nothing_is_deleted_if_reading_here_fails_or_the_bucket_is_gone(p, monkeypatch):
     async def fail(*args, **options):
         raise QuorumNotReached
@@ -163,6 +167,7 @@ async def damage(exchange):
     await faults.pass_through(exchange)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("fault", "method", "target"),
     [
@@ -216,6 +221,7 @@ async def test_a_restart_aborts_the_unfinished_upload_and_resumes(p):
     await p.assert_equal()
 
 
+@pytest.mark.tier("medium")
 async def test_pausing_aborts_the_upload_and_resuming_finishes_it(p, monkeypatch):
     monkeypatch.setattr(uploads, "ABORT_SECONDS", 120)
     await p.put_parts("large")
@@ -231,6 +237,7 @@ async def test_pausing_aborts_the_upload_and_resuming_finishes_it(p, monkeypatch
     await p.assert_equal()
 
 
+@pytest.mark.tier("medium")
 async def test_tags_arrive_whether_or_not_the_server_is_known_to_store_them(p):
     keys = [f"k{number:02}" for number in range(2 * service.CONCURRENCY)]
     for key in keys:

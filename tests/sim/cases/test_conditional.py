@@ -91,6 +91,7 @@ def test_what_they_cost() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_compare_and_set_loses_no_update() -> None:
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"0")

@@ -64,6 +64,7 @@ def test_i38_what_comes_last_wins_over_a_clock_that_is_ahead(last: str, size: st
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("wrong", [(0,), (0, 1, 2)], ids=["one", "all"])
 def test_clocks_that_were_a_day_ahead_for_a_moment_stop_nobody(wrong: tuple[int, ...]) -> None:
     async def test(cluster: Cluster) -> None:

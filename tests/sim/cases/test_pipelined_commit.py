@@ -144,6 +144,7 @@ async def refusal_of(cluster: Cluster, keys: object) -> str:
     return str(refused.value)
 
 
+@pytest.mark.tier("medium")
 def test_offers_that_wait_are_bounded_in_number_and_time() -> None:
     async def test(cluster: Cluster) -> None:
         for _ in range(2):

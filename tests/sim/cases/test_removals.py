@@ -99,6 +99,7 @@ def test_a_condition_on_nothing_is_no_such_key() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 def test_of_removals_and_a_write_on_one_condition_all_or_none_come_after_it() -> None:
     """The current version is replaced while older ones are deleted on condition that it is
     current."""

@@ -111,6 +111,7 @@ def on_site(seconds, *, replica=False):
     return decorate
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("replica", [True, False])
 def test_repeated_requests_need_no_rpc_and_a_steady_visitor_never_waits(replica):
     @on_site(10, replica=replica)
@@ -316,6 +317,7 @@ async def test_a_replica_shows_the_writes_of_an_older_node_when_it_has_stored_th
         await site.shows("/a", content)
 
 
+@pytest.mark.tier("medium")
 @on_site(3600)
 async def test_changes_of_the_bucket_apply_at_once_even_to_a_node_that_is_cut_off(site):
     await site.shows("/a", 404)

@@ -133,6 +133,7 @@ async def test_bad_queries_are_refused(port: Port, query: str) -> None:
     assert (await port.refused("GET", f"/v2/GetKeyInfo{query}"))[:2] == (400, "InvalidRequest")
 
 
+@pytest.mark.tier("medium")
 async def test_a_body_that_is_too_long_is_not_read_to_its_end(port: Port) -> None:
     head = (
         f"POST /v2/CreateKey HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {TOKEN}\r\n"
@@ -142,6 +143,7 @@ async def test_a_body_that_is_too_long_is_not_read_to_its_end(port: Port) -> Non
     assert answer.startswith(b"HTTP/1.1 400 ") and b"longer than" in answer
 
 
+@pytest.mark.tier("medium")
 async def test_a_refused_request_does_not_wait_for_its_body(port: Port) -> None:
     head = b"POST /v2/CreateKey HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n"
     async with asyncio.timeout(5):
@@ -155,6 +157,7 @@ async def test_a_silent_connection_is_let_go(port: Port, monkeypatch: pytest.Mon
         assert await port.raw(b"GET / HTTP/1.1\r\nX: ") == b""
 
 
+@pytest.mark.tier("medium")
 async def test_a_body_that_never_ends_is_let_go(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -23,6 +23,7 @@ def test_codes_are_those_of_rfc_6238_and_survive_a_clock_that_was_ahead():
     assert after_use(factor, "287082", 59 + 60) is None
 
 
+@pytest.mark.tier("medium")
 def test_a_link_works_once_also_as_it_is_pasted(node):
     url = node.cli("account", "create", "Zoé O’Hara").split()[-1]
     path = url.removeprefix(f"http://127.0.0.1:{node.admin_port}")
@@ -79,6 +80,7 @@ def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password
     assert Visitor(node).log_in(name, password).status == 303
 
 
+@pytest.mark.tier("medium")
 def test_replacing_a_factor_needs_its_code_and_ends_the_other_logins(node):
     own, other, begun = new_member(node, "mover"), Visitor(node), Visitor(node)
     own.address = "127.0.4.1"
@@ -121,6 +123,7 @@ def test_ending_the_logins_does_not_undo_a_concurrent_change_of_the_password():
     assert account.with_settings(30, second_factor={"secret": "A"}).login_stamp == 10
 
 
+@pytest.mark.tier("medium")
 def test_guessing_is_limited_by_address_and_by_account(node):
     owner, _ = new_member(node, "target"), new_member(node, "guesser")
     for address in ("127.0.3.1", "127.0.3.2"):
@@ -160,6 +163,7 @@ def test_admin_can_remove_the_only_named_administrator(node, operation):
         node.asked(operation, fields | {"name": "admin"})
 
 
+@pytest.mark.tier("medium")
 def test_while_admin_has_no_password_the_last_administrator_can_only_be_disabled(node):
     remove_administrators(node)
     boss, disable = new_member(node, "boss", administrator=True), {"name": "Boss", "disabled": True}

@@ -96,6 +96,7 @@ async def test_a_request_behind_a_put_waits_for_it(w: S3World) -> None:
     wire.close()
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", [131_072, 262_144, 600_001])
 async def test_a_big_body_is_whole_and_what_is_behind_it_is_answered(w: S3World, size: int) -> None:
     content = random.Random(size).randbytes(size)
@@ -250,6 +251,7 @@ async def test_nothing_more_is_written_after_a_disconnect() -> None:
     assert transport.writes == 2, "the head, and the chunk after which it was noticed"
 
 
+@pytest.mark.tier("medium")
 async def test_an_early_disconnect_is_no_server_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -270,6 +272,7 @@ async def test_an_early_disconnect_is_no_server_error(
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 
+@pytest.mark.tier("medium")
 async def test_stopping_drains_what_is_under_way(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -294,6 +297,7 @@ async def test_stopping_drains_what_is_under_way(
             wire.close()
 
 
+@pytest.mark.tier("medium")
 async def test_an_upload_under_way_is_taken_to_its_end(tmp_path: Path) -> None:
     async with S3World(tmp_path) as w:
         assert (await w.call("PUT", "/bucket")).status == 200
@@ -311,6 +315,7 @@ async def test_an_upload_under_way_is_taken_to_its_end(tmp_path: Path) -> None:
         wire.close()
 
 
+@pytest.mark.tier("medium")
 async def test_a_connection_accepted_before_the_listener_closes_is_answered(tmp_path: Path) -> None:
     """A client connects in every iteration of the event loop, as on a busy node."""
     loop, connected = asyncio.get_running_loop(), list[socket.socket]()
@@ -344,6 +349,7 @@ async def test_a_taken_address_is_told_in_plain_words() -> None:
                 await http_server.listen(BoundedServer(nobody, 1), address)
 
 
+@pytest.mark.tier("medium")
 async def test_stopping_has_a_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     gate = Gate(monkeypatch)
     async with S3World(tmp_path) as w:
@@ -357,6 +363,7 @@ async def test_stopping_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Monke
         wire.close()
 
 
+@pytest.mark.tier("medium")
 async def test_unix_sockets(tmp_path: Path) -> None:
     async with S3World(tmp_path) as w:
         path = tmp_path / "s3.sock"

@@ -114,6 +114,7 @@ def test_an_aiohttp_with_other_private_names_is_served_with_one_warning(tmp_path
     assert all(f".{name}" in warning for name in names - {"_drain_helper"})
 
 
+@pytest.mark.tier("medium")
 @FALLBACK_ONLY
 async def test_an_endless_head_is_not_read_and_its_connection_is_closed(
     tmp_path, monkeypatch, http_handler
@@ -132,6 +133,7 @@ async def test_an_endless_head_is_not_read_and_its_connection_is_closed(
         wire.close()
 
 
+@pytest.mark.tier("medium")
 @FALLBACK_ONLY
 @pytest.mark.parametrize(
     "rest", [5 * (b"x: " + b"a" * 8 * KIB + b"\r\n"), b"\x01\r\n"], ids=["endless", "malformed"]

@@ -132,6 +132,7 @@ async def test_few_requests_wait_and_all_are_answered(
         wire.close()
 
 
+@pytest.mark.tier("medium")
 async def test_a_client_that_reads_no_responses_is_paused_and_then_evicted(
     w: S3World, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -187,6 +188,7 @@ async def test_handshakes_count_towards_the_connection_limit(
     await listener.stop(1)
 
 
+@pytest.mark.tier("medium")
 async def test_connections_leave_file_descriptors_for_storage(
     w: S3World, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:

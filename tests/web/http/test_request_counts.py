@@ -67,6 +67,7 @@ async def test_websites_count_by_method_and_tell_no_hosts_unless_asked(tmp_path:
         }
 
 
+@pytest.mark.tier("medium")
 async def test_hosts_are_counted_when_they_show_a_website(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -169,6 +169,7 @@ async def test_old_versions_are_refused(tmp_path: Path, pair: Pair) -> None:
 # --- files that change
 
 
+@pytest.mark.tier("medium")
 async def test_a_new_pair_is_shown_to_new_connections(
     tmp_path: Path, pair: Pair, made: dict[str, Pair]
 ) -> None:

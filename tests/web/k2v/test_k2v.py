@@ -91,6 +91,7 @@ async def test_forms_of_an_item(w: K2vWorld) -> None:
             assert form == "json" or answer.body == forms[form]
 
 
+@pytest.mark.tier("medium")
 async def test_polls(w: K2vWorld) -> None:
     await w.put("a", b"one")
     token = (await w.read("a")).token
@@ -243,6 +244,7 @@ async def test_the_index(w: K2vWorld) -> None:
     assert (page["more"], page["nextStart"], page["start"]) == (True, "a", "b")
 
 
+@pytest.mark.tier("medium")
 async def test_poll_range(w: K2vWorld) -> None:
     await fill(w)
     for method in ("POST", "SEARCH"):

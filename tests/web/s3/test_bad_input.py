@@ -150,6 +150,7 @@ async def test_a_silent_client_is_told(w: S3World, monkeypatch: pytest.MonkeyPat
     assert (answer.status, answer.code) == (400, "RequestTimeout")
 
 
+@pytest.mark.tier("medium")
 async def test_a_slow_client_is_not_silent(w: S3World, monkeypatch: pytest.MonkeyPatch) -> None:
     """The timer is set once per body, so data that arrives meanwhile must extend it."""
     monkeypatch.setattr(web_body, "SILENCE_SECONDS_MAX", 0.4)

@@ -66,6 +66,7 @@ async def all_bytes(w: S3World, path: str) -> tuple[bytes, bytes]:
     return head, body
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "harm", ["deleted", "cut off", bytes(BLOCK), b"<Error></Error>"], ids=range(4)
 )

@@ -57,6 +57,7 @@ async def churn(store: MetadataStore, rng: random.Random, writes: int) -> None:
     await asyncio.gather(*done)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("seed", range(12))
 def test_i28_a_digest_is_that_of_the_rows_whatever_is_written_while_it_is_read(seed: int) -> None:
     rng = random.Random(seed)

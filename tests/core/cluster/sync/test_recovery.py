@@ -42,6 +42,7 @@ def copy(files: SimFiles) -> SimFiles:
     return SimFiles(files.disk.copy(), files.capacity)
 
 
+@pytest.mark.tier("medium")
 def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
@@ -254,6 +255,7 @@ def test_a_recovery_that_begins_between_two_rounds_does_not_wait_for_the_next():
     run(main())
 
 
+@pytest.mark.tier("medium")
 def test_a_late_report_of_a_lost_store_does_not_begin_a_second_recovery():
     """A peer's hello can cross the message that confirms the loss."""
 

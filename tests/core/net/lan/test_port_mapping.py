@@ -74,6 +74,7 @@ async def test_a_mapping_is_renewed_while_it_is_needed(
         await keeper.stop()
 
 
+@pytest.mark.tier("medium")
 async def test_one_that_is_silent_is_no_router(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(router_module, "FIRST_WAIT_SECONDS", 0.01)
     gateway = Gateway(True)

@@ -219,6 +219,7 @@ async def test_explicit_admits_by_name_alone(caplog: pytest.LogCaptureFixture) -
             assert await own.call(JSON_API, "x") == "x"
 
 
+@pytest.mark.tier("medium")
 async def test_a_node_is_restored_by_a_kit_from_before_the_others() -> None:
     async with nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, c):
         for each in (b, c):
@@ -239,6 +240,7 @@ async def test_a_node_is_restored_by_a_kit_from_before_the_others() -> None:
             await stranger.stop()
 
 
+@pytest.mark.tier("medium")
 async def test_a_removed_node_is_shut_out_everywhere(caplog: pytest.LogCaptureFixture) -> None:
     async with nodes(3) as (a, b, c):
         await a.running.connect_to(b.peer)

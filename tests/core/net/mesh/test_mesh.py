@@ -143,6 +143,7 @@ async def test_a_restarted_node_is_found_again() -> None:
         await full_mesh([a, b, c])
 
 
+@pytest.mark.tier("medium")
 async def test_all_restart_at_once_and_one_address_is_enough() -> None:
     async with nodes(3) as (a, b, c):
         await a.running.connect_to(b.peer)
@@ -202,6 +203,7 @@ async def test_what_a_peer_does_belongs_to_the_trace() -> None:
         assert current() is None
 
 
+@pytest.mark.tier("medium")
 async def test_peers_tell_of_a_changed_address() -> None:
     async with nodes(3) as (a, b, c):
         await a.running.connect_to(b.peer)
@@ -228,6 +230,7 @@ async def test_a_node_that_accepts_no_connection_works() -> None:
         assert await b.can_call(c)
 
 
+@pytest.mark.tier("medium")
 async def test_two_that_accept_no_connection_talk_through_a_third() -> None:
     async with nodes(3) as (hub, b, c):
         for node in (b, c):
@@ -320,6 +323,7 @@ async def test_the_relay_learns_nothing_and_garbage_ends_the_link() -> None:
         assert await b.can_call(c)
 
 
+@pytest.mark.tier("medium")
 async def test_a_relayed_link_gives_way_to_a_direct_one() -> None:
     async with nodes(3) as (hub, b, c):
         await b.stop()

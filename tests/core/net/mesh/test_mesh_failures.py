@@ -94,6 +94,7 @@ async def freeze(node: MeshNode) -> None:
     node.running._endpoints.handlers[PING] = silent
 
 
+@pytest.mark.tier("medium")
 async def test_a_silent_node_sinks_at_once_and_is_lost_soon() -> None:
     async with nodes(2, ping_seconds=0.5) as (a, b):
         await a.running.connect_to(b.peer)
@@ -104,6 +105,7 @@ async def test_a_silent_node_sinks_at_once_and_is_lost_soon() -> None:
         await until_async(lambda: b.id not in a.running.connected(), 5)
 
 
+@pytest.mark.tier("medium")
 async def test_a_busy_node_is_not_lost() -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
         await a.running.connect_to(b.peer)
@@ -120,6 +122,7 @@ async def test_a_busy_node_is_not_lost() -> None:
         assert len(a.running._links.links_to(b.id)) == 1
 
 
+@pytest.mark.tier("medium")
 async def test_a_half_open_link_is_noticed_and_replaced() -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
         proxy = Proxy()
@@ -134,6 +137,7 @@ async def test_a_half_open_link_is_noticed_and_replaced() -> None:
             await proxy.stop()
 
 
+@pytest.mark.tier("medium")
 async def test_a_restarted_node_is_taken_at_its_word_although_its_old_link_is_open() -> None:
     async with nodes(2, ping_seconds=60) as (a, b):
         proxy = Proxy()
@@ -259,6 +263,7 @@ async def test_a_non_member_with_the_secret_cannot_keep_nodes_out(
         assert len([line for line in caplog.messages if "too many connections" in line]) == 1
 
 
+@pytest.mark.tier("medium")
 async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

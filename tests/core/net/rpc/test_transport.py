@@ -323,6 +323,7 @@ def threads() -> Iterator[None]:
     transport.cipher_in_threads(False)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.usefixtures("threads")
 async def test_half_a_frame_keeps_no_thread_busy(monkeypatch: pytest.MonkeyPatch) -> None:
     async with serving() as server, asyncio.timeout(30):

@@ -263,6 +263,7 @@ MUTANTS = {
 }
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("name", MUTANTS)
 async def test_a_mutant_is_caught(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MUTANTS[name])

@@ -43,6 +43,7 @@ async def away_from_home(node: Node) -> int:
     )
 
 
+@pytest.mark.tier("medium")
 def test_every_block_comes_home() -> None:
     async def scenario() -> None:
         node = await filled_then_grown()

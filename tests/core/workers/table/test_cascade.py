@@ -224,6 +224,7 @@ async def removed(world: TablesOnDisk, count: int) -> None:
     await world.tables.write([object_row(2 * count + 1, VersionKind.DELETE_MARKER, count + 1)])
 
 
+@pytest.mark.tier("medium")
 async def test_an_error_ends_no_worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     world = await TablesOnDisk.open(tmp_path / "meta")
     await removed(world, 3)

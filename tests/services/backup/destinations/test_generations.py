@@ -211,6 +211,7 @@ async def test_unreadable_metadata_puts_pruning_off_but_not_for_ever(is_put_back
         assert await read_back(host) == [{block(20)}, {block(1)}]
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_a_sample_reads_little_but_finds_missing_files_and_in_time_altered_ones(monkeypatch):
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 3000)

@@ -116,6 +116,7 @@ async def until_loss_is_checked(workers):
     await until_async(lambda: not workers.is_checking())
 
 
+@pytest.mark.tier("medium")
 async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
     await lay_out(lone, "z")
     await put(lone, await lone.bucket(), b"a", CONTENT)
@@ -263,6 +264,7 @@ async def test_a_distrusted_clock_does_not_take_writes(lone, monkeypatch):
     assert not (await lone.do("ListClusterTroubles"))["safety"]["writable"]
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("kind", [each for each in LossKind if each is not LossKind.MISSING_BLOCKS])
 async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     await lay_out(lone, "z")

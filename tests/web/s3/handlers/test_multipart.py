@@ -128,6 +128,7 @@ async def test_what_completion_refuses(w: S3World) -> None:
     assert (late.status, late.code) == (412, "PreconditionFailed")
 
 
+@pytest.mark.tier("medium")
 async def test_aborted_uploads_leave_nothing(w: S3World) -> None:
     for _ in range(20):
         upload = await begin(w)

@@ -78,6 +78,7 @@ async def test_a_multipart_upload_keeps_the_encryption_that_it_began_with(w):
     assert (await get(w, "k", {"range": "bytes=3000-3499"})).body == (ONE + TWO)[3000:3500]
 
 
+@pytest.mark.tier("medium")
 async def test_copies_in_every_direction(w):
     for content, source, target in itertools.product((b"inline", ONE), MODES, MODES):
         await w.call("PUT", "/bucket/source", body=content, headers=MODES[source])
