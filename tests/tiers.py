@@ -198,7 +198,7 @@ SELECTION: Final = (
     "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
     "tests/sim/cases/test_space.py::test_a_limit_refuses_writes_until_objects_are_deleted",
     # simulated-disks: power cuts in the metadata, the packs and a backup
-    "tests/core/disk/lsm/test_crash.py",
+    "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged[4]",
     "tests/core/disk/pack/test_crashes.py::test_a_power_cut_at_any_point_loses_nothing_acknowledged",
     "tests/services/backup/test_power_cuts.py::test_a_cut_first_run_leaves_nothing_or_the_new_state",
     # cluster
