@@ -62,6 +62,8 @@ _REPAIR: Final = WriteFlags.MERGE | WriteFlags.REPAIR
 _COMPANION_ROWS_MAX: Final = 1000
 """Maximum number of rows that accompany a version: one inline row, or the part lists of 10,000
 parts."""
+_SOURCE_FAILED: Final = "The replica that returned a version failed before its data was fetched."
+"""A note and no class of error, because nodes send each other the names of those classes."""
 _INLINE_AT_ONCE: Final = ROWS_RESPONSE_BYTES_MAX // INLINE_BYTES_MAX
 _LISTS_AT_ONCE: Final = 16
 """Number of versions whose part lists are fetched concurrently. A node may have missed a whole page
@@ -236,10 +238,22 @@ class QuorumRows:
 
         A range ends where the shortest response ends. Raises the same errors as `read_responses`.
         """
-        responses = await self.read_responses(
-            lookup, readers, op, *arguments, pushed_rows=pushed_rows, known=known
+        read = partial(
+            self.read_responses, lookup, readers, op, *arguments, pushed_rows=pushed_rows
         )
         start = arguments[0] if op in _RANGE_OPS else None
+        responses = await read(known=known)
+        try:
+            return await self._merge_and_repair(lookup, writers, responses, start)
+        except QuorumNotReached as error:
+            if _SOURCE_FAILED not in getattr(error, "__notes__", ()):
+                raise
+        # The other replicas may still be a quorum, and a new read needs nothing of the first.
+        return await self._merge_and_repair(lookup, writers, await read(), start)
+
+    async def _merge_and_repair(
+        self, lookup: Lookup, writers: Sequence[NodeSet], responses: Responses, start: bytes | None
+    ) -> MergedRead[NodeId]:
         disputed: tuple[tuple[bytes, bytes], ...] = ()
         if start is not None:
             responses, disputed = without_disputed(responses)
@@ -297,9 +311,13 @@ class QuorumRows:
         Replicas that were not read are included. Return the inline rows that were sent along.
         """
         wanted = {row.key: row for rows in merged.lacking.values() for row in rows}
-        bundles = await self._bundles(lookup, wanted.values(), responses)
-        gone = [(lookup, key, responses) for key in wanted if key not in bundles]
-        bundles.update([pair async for pair in map_bounded(self._replacements, gone)])
+        try:
+            bundles = await self._bundles(lookup, wanted.values(), responses)
+            gone = [(lookup, key, responses) for key in wanted if key not in bundles]
+            bundles.update([pair async for pair in map_bounded(self._replacements, gone)])
+        except QuorumNotReached as error:
+            error.add_note(_SOURCE_FAILED)
+            raise
 
         async def send(flags: int, node: NodeId) -> None:
             for part in _split_messages(merged.lacking.get(node, wanted.values()), bundles):

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.quorum_io import QuorumRows
 from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.errors import DiskFull, NoSuchUpload, QuorumNotReached
 from garage_lite.core.ids import BlockHash, DataId
@@ -273,6 +274,29 @@ async def test_part_lists_come_with_the_version_that_a_read_repairs() -> None:
         w.cut(2)
         await w[0].versions(PREFIX)
         assert [w.members[0].holds(row.key) for row in lists] == [row.value for row in lists]
+
+
+@simulated
+async def test_a_read_survives_the_replica_that_alone_had_the_newest_version(monkeypatch) -> None:
+    """That replica fails after its response, before the read has fetched the version's rows."""
+    async with Replicas(3) as w:
+        await w[0].write(small(1))
+        await asyncio.sleep(1)
+        acknowledged = await w[0].versions(PREFIX)
+        lists = Update(part_list_row(BUCKET, ident(2), end=1), b"x" * 100)
+        await w.members[1].plant(version(2, kind=VersionKind.MULTIPART), lists)
+        w.cut(2)
+        fetch, sources = QuorumRows._bundles, []
+
+        async def after_a_failure(self, lookup, rows, responses):
+            sources.append(set(responses))
+            w.heal()
+            w.cut(1)
+            return await fetch(self, lookup, rows, responses)
+
+        monkeypatch.setattr(QuorumRows, "_bundles", after_a_failure)
+        assert await w[0].versions(PREFIX) == acknowledged
+        assert len(sources) == 1
 
 
 # --- ranges
