@@ -51,11 +51,14 @@ from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.high_water import is_snapshot
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.monitor import Disk, Disks
+from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
@@ -86,6 +89,7 @@ from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.high_water import HighWaterMarks
@@ -157,6 +161,10 @@ class Node:
     def space(self) -> StorageSpace:
         return self.storage.blocks.store.files.space
 
+    @property
+    def disks(self) -> Disks:
+        return self.storage.blocks.store.files.disks
+
 
 @contextlib.asynccontextmanager
 async def running_node(
@@ -172,7 +180,10 @@ async def running_node(
     """
     clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
-        metadata, replica, state, marks = await _open_store(stop, config, platform, log_file_bytes)
+        disks = Disks(platform.files, clock)
+        metadata, replica, state, marks = await _open_store(
+            stop, config, platform, disks, log_file_bytes
+        )
         losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_ms())
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
@@ -189,7 +200,7 @@ async def running_node(
             if (final := platform.update_final) is not None:
                 peers.publish_fact(TRIAL_FACT, lambda: not final.is_set())
         block_files = await _open_blocks(
-            config, platform, metadata, replica, state, layout, pack_bytes
+            config, platform, disks, metadata, replica, state, layout, pack_bytes
         )
         stop.push_async_callback(block_files.close)
         _connect_space(block_files.space, replica, metadata, features)
@@ -492,19 +503,35 @@ def _add_timed_workers(
 
 
 async def _open_store(
-    stop: contextlib.AsyncExitStack, config: Config, platform: Platform, log_file_bytes: int
+    stop: contextlib.AsyncExitStack,
+    config: Config,
+    platform: Platform,
+    disks: Disks,
+    log_file_bytes: int,
 ) -> tuple[MetadataStore, Replica, NodeState, HighWaterMarks]:
     """Open the metadata, and find out whether the node has run with newer metadata."""
     files, directory = platform.files, config.metadata_dir
     was_snapshot = is_snapshot(files, f"{directory}/{METALOG}", log_file_bytes)
-    metadata = await _open_metadata(config, platform, log_file_bytes)
+    monitored = MonitoredFiles(disks, only=_metadata_disk(disks, directory))
+    metadata = await _open_metadata(config, platform, monitored, log_file_bytes)
     marks = HighWaterMarks(files, directory, config.data_dir, metadata)
     stop.push_async_callback(marks.stopped)
     stop.push_async_callback(metadata.close)
     replica = Replica(metadata)
     state = NodeState(replica, platform.clock)
+    disks.load(state)
+    stop.push_async_callback(disks.close)
+    await stop.enter_async_context(in_background(disks.run()))
     await marks.check(PackIndex(replica, platform.clock), state, was_snapshot=was_snapshot)
     return metadata, replica, state, marks
+
+
+def _metadata_disk(disks: Disks, directory: str) -> Disk:
+    """The path is part of the id, so that metadata that is moved leaves its disk's state behind."""
+    disk = disks.add(DiskRole.METADATA, directory, f"metadata:{directory}")
+    disk.is_present = partial(disks.files.exists, f"{directory}/{METALOG}")
+    disk.probe_path = f"{directory}/probe"
+    return disk
 
 
 async def _report_repairs(metadata: MetadataStore, losses: LossRecord, clock: Clock) -> None:
@@ -540,7 +567,9 @@ async def _start_losses(
     await stop.enter_async_context(marks.running(losses.record, blocks.counts))
 
 
-async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int) -> MetadataStore:
+async def _open_metadata(
+    config: Config, platform: Platform, files: Files, log_file_bytes: int
+) -> MetadataStore:
     options = MetadataOptions(
         suffix_bytes=SUFFIX_BYTES,
         fsync=config.metadata_fsync,
@@ -550,14 +579,13 @@ async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int
     )
     refuse_unfinished_restore(platform.files, config.metadata_dir)
     directory = f"{config.metadata_dir}/{METALOG}"
-    return await MetadataStore.open(
-        platform.files, directory, platform.clock, platform.entropy, options
-    )
+    return await MetadataStore.open(files, directory, platform.clock, platform.entropy, options)
 
 
 async def _open_blocks(
     config: Config,
     platform: Platform,
+    disks: Disks,
     metadata: MetadataStore,
     replica: Replica,
     state: NodeState,
@@ -577,9 +605,7 @@ async def _open_blocks(
     )
     index = PackIndex(replica, platform.clock)
     index.is_damaged = bool(metadata.status().damage)
-    return await PackedBlocks.open(
-        platform.files, config.data_dir, state, index, platform.entropy, options
-    )
+    return await PackedBlocks.open(disks, config.data_dir, state, index, platform.entropy, options)
 
 
 def _connect_space(

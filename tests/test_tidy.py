@@ -131,6 +131,8 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
     "threading": (
+        "core.disk.monitor",
+        "core.disk.monitored_files",
         "core.disk.block.usage",
         "core.disk.pack.appender",
         "core.executor",

@@ -22,6 +22,7 @@ from blake3 import blake3
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
@@ -73,7 +74,7 @@ async def fill(metalog, data, bucket, count):
     metadata, clock = await opened(metalog), SystemClock()
     replica = Replica(metadata)
     store = await PackedBlocks.open(
-        LocalFiles(),
+        Disks(LocalFiles(), clock),
         [DataDirectory(data)],
         NodeState(replica, clock),
         PackIndex(replica, clock),

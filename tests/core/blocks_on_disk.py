@@ -18,6 +18,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
@@ -94,7 +95,9 @@ def lone_blocks(
 async def open_packed(files, directories, replica, state, clock, entropy, options, *, packs=True):
     """Open the block store as a node does. Without `packs`, it writes a file for each block."""
     index = PackIndex(replica, clock)
-    store = await PackedBlocks.open(files, directories, state, index, entropy, options)
+    store = await PackedBlocks.open(
+        Disks(files, clock), directories, state, index, entropy, options
+    )
     allow_freeing(store)
     if packs:
         await store.enable_packs()
@@ -125,7 +128,9 @@ class UnusedReplica:
 async def open_on_trial(files, directories, state, entropy, options=None, pool=None):
     """Open the block store as it is during an update's trial: it writes a file for each block."""
     index = PackIndex(UnusedReplica(), SystemClock())
-    return await PackedBlocks.open(files, directories, state, index, entropy, options, pool)
+    return await PackedBlocks.open(
+        Disks(files, SystemClock()), directories, state, index, entropy, options, pool
+    )
 
 
 def named(content: bytes) -> BlockHash:

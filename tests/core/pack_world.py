@@ -8,6 +8,7 @@ from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
@@ -27,7 +28,7 @@ async def packed_blocks(
     try:
         replica = Replica(metadata)
         store = await PackedBlocks.open(
-            files,
+            Disks(files, clock),
             [DataDirectory(f"{root}/{name}", 1) for name in names],
             NodeState(replica, clock),
             PackIndex(replica, clock),

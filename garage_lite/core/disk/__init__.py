@@ -1,14 +1,16 @@
 """Local persistent storage of one node: the metadata store and the block files. It knows nothing of
 peers or clients.
 
-    replica      applies table changes to the metadata store as durable records
-    range_reads  this replica's responses to range reads and listings
-    growth       which writes a node without space still accepts
-    losses       the file that records unaccepted losses
-    high_water   detects that the metadata is older than at the last run
-    footprints   what this node stores for the buckets that have a quota
-    fs           file system primitives and Linux system information
-    lsm          the metadata store: file I/O and background work of the LSM tree
-    block        the data directories, and blocks that have a file each
-    pack         blocks in pack files
+    replica          applies table changes to the metadata store as durable records
+    range_reads      this replica's responses to range reads and listings
+    growth           which writes a node without space still accepts
+    losses           the file that records unaccepted losses
+    high_water       detects that the metadata is older than at the last run
+    footprints       what this node stores for the buckets that have a quota
+    monitor          the node's disks and their states
+    monitored_files  reports every call and error to the disk that it concerns
+    fs               file system primitives and Linux system information
+    lsm              the metadata store: file I/O and background work of the LSM tree
+    block            the data directories, and blocks that have a file each
+    pack             blocks in pack files
 """

@@ -10,7 +10,7 @@ from typing import Final
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.block.context import BlockCounts
-from garage_lite.core.disk.block.directories import SmallState, knows_directories
+from garage_lite.core.disk.block.directories import knows_directories
 from garage_lite.core.disk.high_water import (
     Mark,
     Position,
@@ -24,6 +24,7 @@ from garage_lite.core.disk.high_water import (
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.errors import DamagedRow, NodeError
 from garage_lite.core.ports import Files

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import msgpack
 
 from garage_lite.core.block.pacing import Tranquilizer
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket

@@ -27,6 +27,7 @@ from garage_lite.core.disk.block.directories import (
 )
 from garage_lite.core.disk.lsm.recovery import set_position
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
@@ -292,10 +293,14 @@ class Filling:
         await forget_directories(state)
         # A node accepts a read-only directory only if it has been writable before.
         writable = [replace(each, capacity=1, read_only=False) for each in directories]
-        await open_directories(host.files, writable, state, host.entropy, named.node, None)
+        await open_directories(
+            Disks(host.files, host.clock), writable, state, host.entropy, named.node, None
+        )
         await forget_placement(state)
         index = PackIndex(replica, host.clock)
-        blocks = await PackedBlocks.open(host.files, directories, state, index, host.entropy, named)
+        blocks = await PackedBlocks.open(
+            Disks(host.files, host.clock), directories, state, index, host.entropy, named
+        )
         try:
             async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
                 self._progress()

@@ -19,13 +19,14 @@ from typing import Final
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, is_unused
+from garage_lite.core.disk.block.directories import is_unused
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.high_water import forget_marks
 from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, examine
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.errors import DataDirError, GarageLiteError
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import SECRETS_NAME, Progress

@@ -25,6 +25,7 @@ from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
@@ -463,7 +464,12 @@ async def stopped_node(
             return metadata
 
         directories, _ = await open_directories(
-            host.files, config.data_dir, state, host.entropy, key.node.hex(), None
+            Disks(host.files, host.clock),
+            config.data_dir,
+            state,
+            host.entropy,
+            key.node.hex(),
+            None,
         )
         paths = [each.path for each in directories]
         blocks = await run(ReadOnlyBlocks, host.files, paths, metadata.rows.get)

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 import zstandard
 
-from garage_lite.core import optional
 from garage_lite.core.block.format import (
     BlockName,
     StoredBlock,
@@ -33,8 +32,6 @@ from garage_lite.core.ports import Buffer, Files, OpenMode
 
 _QUICK_LEVEL_MAX: Final = 3
 _QUICK_BYTES_MAX: Final = 32 * 1024
-DISK_ERRNOS: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG})
-"""Errors that mean that the disk or its file system is damaged."""
 
 
 class BlockCopy(NamedTuple):

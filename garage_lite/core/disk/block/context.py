@@ -18,10 +18,10 @@ from typing import Final, TypeVar
 
 from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.block.space import PAGE_BYTES
-from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockIo
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.block.blocking_io import BlockIo
 from garage_lite.core.disk.block.jobs import run_job, timed
 from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.monitor import DISK_ERRNOS, SmallState
 from garage_lite.core.errors import NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash

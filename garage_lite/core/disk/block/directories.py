@@ -11,7 +11,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeVar
 
 from garage_lite.core.block.markers import (
     MARKER_NAME,
@@ -40,7 +40,10 @@ from garage_lite.core.disk.fs.atomic import (
     replace_whole,
 )
 from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, STATES, Disk, Disks, SmallState
+from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.errors import DataDirError, StorageFailed
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
 
@@ -52,28 +55,24 @@ BLOCKS_LOST: Final = "blocks/lost"
 """Flag that is set when a directory is abandoned, until every block that it may have held is queued
 for resync."""
 _MARKER_BYTES_MAX: Final = 4096
+_PROBE: Final = "probe"
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
-NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 _NOT_ALLOWED = {errno.EACCES, errno.EPERM, errno.EROFS}
-
-
-class SmallState(Protocol):
-    """A store for small named values of this node, kept in its metadata."""
-
-    def get(self, name: str) -> bytes | None: ...
-
-    async def set(self, name: str, value: bytes | None) -> None:
-        """Store a value and return once it is durable. None deletes the name."""
-        ...
 
 
 class BlockDirectory:
     """An open data directory. Its methods block and may be called from several threads."""
 
-    def __init__(self, files: Files, id: bytes, directory: DataDirectory, reserve: int) -> None:
+    def __init__(self, disks: Disks, id: bytes, directory: DataDirectory, reserve: int) -> None:
+        files = MonitoredFiles(disks)
         self.id = id
+        self.disk: Disk = disks.add(DiskRole.DATA, directory.path, id.hex())
+        self.disk.is_present = partial(disks.files.exists, f"{directory.path}/{MARKER_NAME}")
+        self.disk.reserve_bytes = reserve
+        if not directory.read_only:
+            self.disk.probe_path = f"{directory.path}/{TEMPORARY}/{_PROBE}"
         self.path = directory.path
         self.read_only = directory.read_only
         self.capacity = directory.capacity
@@ -81,8 +80,6 @@ class BlockDirectory:
         self.keeps_partial_extents = files.keeps_partial_extents(directory.path)
         self.failed: str | None = None
         """Reason why the directory accepts no more blocks until the node restarts, or None."""
-        self.write_error: str | None = None
-        """The disk error that made the last write of a block fail, or None."""
         self._files = files
 
     @property
@@ -92,7 +89,9 @@ class BlockDirectory:
     def mounted(self) -> bool:
         """Return whether the marker file still exists. A disk can be unmounted while the node
         runs."""
-        return self._files.exists(f"{self.path}/{MARKER_NAME}")
+        is_present = self._files.exists(f"{self.path}/{MARKER_NAME}")
+        self.disk.note_presence(is_present)
+        return is_present
 
     def check_mounted(self) -> None:
         """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
@@ -128,7 +127,7 @@ class BlockDirectory:
 
 
 async def open_directories(
-    files: Files,
+    disks: Disks,
     wanted: Sequence[DataDirectory],
     state: SmallState,
     entropy: Entropy,
@@ -140,6 +139,7 @@ async def open_directories(
     The decisions are made durable first, then the markers are written, and then the directories are
     recorded as created. After a crash between these steps, the next startup completes them.
     """
+    files = disks.files
     wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
     before = decode_remembered(state.get(_REMEMBERED))
     found = [_read_marker(files, directory) for directory in wanted]
@@ -155,7 +155,7 @@ async def open_directories(
         await state.set(_REMEMBERED, encode_remembered(mark_created(now)))
     placement = await _update_placement(decisions, state)
     directories = [
-        BlockDirectory(files, d.id, d.directory, _reserve(files, d.directory.path, reserve_bytes))
+        BlockDirectory(disks, d.id, d.directory, _reserve(files, d.directory.path, reserve_bytes))
         for d in decisions
     ]
     return directories, placement
@@ -191,6 +191,7 @@ async def forget_placement(state: SmallState) -> None:
 async def forget_directories(state: SmallState) -> None:
     """Make the next `open_directories` treat every directory as new, for a restore."""
     await state.set(_REMEMBERED, None)
+    await state.set(STATES, None)
     await forget_placement(state)
 
 
@@ -278,7 +279,7 @@ def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
         files.make_directory(temporary)
         for name in unfinished_files(files, path):
             files.remove(f"{temporary}/{name}")
-        _probe(files, f"{temporary}/probe")
+        _probe(files, f"{temporary}/{_PROBE}")
 
     _with_advice(path, "written to", prepare)
 

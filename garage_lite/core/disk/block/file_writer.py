@@ -20,7 +20,7 @@ from typing import Final
 
 from garage_lite.core.block.format import BlockName, StoredBlock, leaf_of, leaf_path
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
-from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockCopy, CorruptCopy
+from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import TEMPORARY, BlockDirectory
 from garage_lite.core.disk.block.file_io import UnsyncedChange
@@ -158,13 +158,8 @@ class SingleFileWriter(BlockWrite):
 
     def _write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
         """Write the stored bytes to a temporary file and rename it into place."""
-        try:
-            change = self._write_and_rename(copy, buffers)
-        except OSError as error:
-            if error.errno in DISK_ERRNOS:
-                copy.directory.write_error = error.strerror
-            raise
-        copy.directory.write_error = None
+        change = self._write_and_rename(copy, buffers)
+        copy.directory.disk.note_write()
         return change
 
     def _write_and_rename(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:

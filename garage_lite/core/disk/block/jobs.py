@@ -9,7 +9,7 @@ from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
 from typing import Protocol, TypeVar
 
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.errors import DiskFull, NodeError, StorageFailed
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.tracing import current, step

@@ -21,7 +21,7 @@ from garage_lite.core.block.space import (
     is_low,
     is_worth_compacting,
 )
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import DiskFull, InvalidArgument
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import wait_for_event

@@ -36,8 +36,8 @@ from garage_lite.core.block.pack_format import (
 )
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import PAGE_BYTES
-from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
@@ -175,16 +175,12 @@ class PackAppender:
 
     def append(self, directory: BlockDirectory, block: BlockHash, stored: StoredBlock) -> Appended:
         """Write a record without syncing it. The caller must `resolve` it. Raises OSError."""
-        try:
-            pack = self._open(directory)
-            if directory.keeps_partial_extents:
-                self._end_extent(pack, stored.size)
-            location = Location(pack.id, pack.size, stored.size, stored.compressed)
-            record = PackRecord(block, location)
-            self._write(pack, [encode_header(record), *stored.buffers])
-        except OSError as error:
-            _note_error(directory, error)
-            raise
+        pack = self._open(directory)
+        if directory.keeps_partial_extents:
+            self._end_extent(pack, stored.size)
+        location = Location(pack.id, pack.size, stored.size, stored.compressed)
+        record = PackRecord(block, location)
+        self._write(pack, [encode_header(record), *stored.buffers])
         with pack.lock:
             pack.unresolved[location.offset] = None
         pack.size, pack.records = location.end, pack.records + 1
@@ -269,14 +265,13 @@ class PackAppender:
             file, pack.file = pack.file, None
             file.close()
         except OSError as error:
-            _note_error(pack.directory, error)
             with self._io.changing(pack.id):
                 self._fail(pack, error)
             return
         if durable and pack.size - pack.synced >= _LARGE_BYTES:
             self._limit_cache(pack)
         pack.synced = pack.size
-        pack.directory.write_error = None
+        pack.directory.disk.note_write()
 
     def _sync_name(self, pack: OpenPack) -> None:
         directory = pack.directory
@@ -333,8 +328,3 @@ def _cut_back(file: File, size: int) -> bool:
     except OSError:
         return False
     return True
-
-
-def _note_error(directory: BlockDirectory, error: OSError) -> None:
-    if error.errno in DISK_ERRNOS:
-        directory.write_error = error.strerror

@@ -24,8 +24,9 @@ from garage_lite.core.block.pack_format import (
 )
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS, BlockDirectory
+from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.ports import Files, OpenMode
 
 _REMEMBERED_MAX: Final = 4096

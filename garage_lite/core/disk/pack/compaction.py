@@ -42,9 +42,10 @@ from garage_lite.core.block.pack_format import (
 )
 from garage_lite.core.block.pack_index import garbage_row, location_row, record_row, state_row
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
-from garage_lite.core.disk.block.blocking_io import DISK_ERRNOS, BlockCopy, CorruptCopy
+from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import storage_error, wait_for_job
+from garage_lite.core.disk.monitor import DISK_ERRNOS
 from garage_lite.core.disk.pack.appender import OpenPack
 from garage_lite.core.disk.pack.index import (
     ROWS_MAX,

@@ -29,16 +29,13 @@ from garage_lite.core.disk.block.context import (
     BlockOptions,
     FileCheckResult,
 )
-from garage_lite.core.disk.block.directories import (
-    BlockDirectory,
-    SmallState,
-    open_directories,
-    save_placement,
-)
+from garage_lite.core.disk.block.directories import BlockDirectory, open_directories, save_placement
 from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.jobs import storage_error, timed
 from garage_lite.core.disk.block.usage import FOLDERS
 from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks
+from garage_lite.core.disk.monitor import Disks, SmallState
+from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
@@ -55,7 +52,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.ports import Buffer, Entropy, Files
+from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.plurals import format_count
 
@@ -86,6 +83,7 @@ class PackedBlocks:
 
     def __init__(
         self,
+        disks: Disks,
         block_io: BlockIo,
         state: SmallState,
         index: PackIndex,
@@ -95,7 +93,7 @@ class PackedBlocks:
     ) -> None:
         self.context = context = BlockContext(block_io, state, self._used_bytes, options, pool)
         self.counts, self.space = context.counts, context.space
-        self.index = index
+        self.disks, self.index = disks, index
         self.directories = [directory for _, directory in sorted(block_io.directories.items())]
         """The data directories, in the order in which they are walked."""
         self.single_files = SingleFiles(context, self.has)
@@ -122,7 +120,7 @@ class PackedBlocks:
     @classmethod
     async def open(
         cls,
-        files: Files,
+        disks: Disks,
         directories: Sequence[DataDirectory],
         state: SmallState,
         index: PackIndex,
@@ -137,10 +135,11 @@ class PackedBlocks:
         """
         options = options or BlockOptions()
         opened, placement = await open_directories(
-            files, directories, state, entropy, options.node, options.reserve_bytes
+            disks, directories, state, entropy, options.node, options.reserve_bytes
         )
+        files = MonitoredFiles(disks)
         block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
-        store = cls(block_io, state, index, entropy, options, pool)
+        store = cls(disks, block_io, state, index, entropy, options, pool)
         await store.look_for_single_files()
         await store.rescan.compare()
         await store.rescan_if_damaged()

@@ -28,7 +28,7 @@ from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup

@@ -32,8 +32,9 @@ from garage_lite.core.block.scrub import (
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.context import FileCheckResult
-from garage_lite.core.disk.block.directories import BlockDirectory, SmallState
+from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy

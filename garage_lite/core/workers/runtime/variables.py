@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import BandwidthSchedule
-from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import InvalidArgument
 
 

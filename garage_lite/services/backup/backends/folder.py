@@ -16,9 +16,9 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 from garage_lite.core import optional
-from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
 from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove_if_unused
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.ports import Buffer, OpenMode
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant

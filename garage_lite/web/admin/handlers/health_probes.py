@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
@@ -19,6 +20,7 @@ from garage_lite.core.health.conditions import (
     NodeObservation,
     Observations,
 )
+from garage_lite.core.health.disks import Cause
 from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.history import Obstacle
@@ -41,7 +43,6 @@ ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
 _METADATA: Final = "metadata_dir"
 _RECENT_MS: Final = 24 * 3_600_000
-DISK_MISSING: Final = "its disk is missing"
 
 
 async def observe(context: AdminContext) -> Observations:
@@ -183,12 +184,19 @@ def with_node_names(context: AdminContext, message: str) -> str:
     return message
 
 
+def _failure(directory: BlockDirectory) -> str | None:
+    directory.mounted()
+    causes = directory.disk.health.causes
+    evidence = causes.get(Cause.MISSING) or causes.get(Cause.WRITE_FAILURE)
+    return evidence.reason if evidence else None
+
+
 def _disks(context: AdminContext) -> list[DiskStatus]:
     disks = []
     try:
         spaces = {each.path: each for each in context.blocks.files.directory_spaces()}
         for each in context.blocks.files.directories:
-            failed = each.failed or each.write_error or (None if each.mounted() else DISK_MISSING)
+            failed = each.failed or _failure(each)
             if not each.read_only:
                 free, total = spaces[each.path].free_bytes, spaces[each.path].total_bytes
                 disks.append(DiskStatus(each.path, free, total, failed, *each.volume()))

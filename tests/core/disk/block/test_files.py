@@ -108,7 +108,7 @@ async def test_only_the_files_written_last_stay_in_memory(
 ) -> None:
     written: list[str] = []
     dropped: list[str] = []
-    monkeypatch.setattr(LocalFiles, "uncache", lambda self, path: dropped.append(path))
+    monkeypatch.setattr(LocalFiles, "uncache", lambda self, path, *_: dropped.append(path))
     blocks = await open_blocks(tmp_path, MemoryState())
     for number in range(CACHED_FILES_MAX + 2):
         block = await put(blocks, b"%d" % number)

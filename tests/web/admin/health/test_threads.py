@@ -29,7 +29,10 @@ CORE: Final = "garage_lite.core."
 FOR_THREADS: Final = {
     "disk.block.directories",
     "disk.fs.files",
+    "disk.monitor",
+    "disk.monitored_files",
     "disk.pack.store",
+    "health.disks",
     "health.conditions",
     "heap",
     "optional",

@@ -1,0 +1,343 @@
+"""The disks of a running node: it feeds their state machines, and stores their states.
+
+There is one `Disk` for each directory that the node uses. `core/health/disks.py` makes the
+decisions, and `monitored_files.py` reports each call and each error. A working disk is only asked
+what the kernel answers from its cache, so an idle one can sleep.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from typing import Any, Final, NamedTuple, Protocol
+
+from garage_lite.core import optional
+from garage_lite.core.codec import decode, encode
+from garage_lite.core.errors import NodeError, StorageFailed
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.disks import (
+    SLOW_SECONDS,
+    STALL_SECONDS,
+    Cause,
+    DiskEvent,
+    DiskHealth,
+    DiskRole,
+    DiskState,
+    advance,
+)
+from garage_lite.core.limits import BLOCK_BYTES
+from garage_lite.core.ports import Clock, Files, OpenMode, VolumeState
+from garage_lite.core.tasks import wait_for_event
+
+log = logging.getLogger(__name__)
+
+DISK_ERRNOS: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG})
+"""Errors that mean that the disk or its file system is damaged."""
+NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+DISK_MISSING: Final = "its disk is missing"
+STATES: Final = "disk states"
+"""The name under which the states are stored."""
+RECHECK_SECONDS: Final = 5.0
+"""How often a disk is examined while it has a fault that can pass."""
+_PROBE_SECONDS_MAX: Final = 60.0
+"""The longest pause between two test writes to a disk that refuses them."""
+_TAG: Final = 1
+_WRITE_CAUSES: Final = frozenset({Cause.WRITE_FAILURE, Cause.READ_ONLY, Cause.NO_SPACE})
+_PASSING_CAUSES: Final = _WRITE_CAUSES | {Cause.MISSING, Cause.STALLED}
+
+
+class SmallState(Protocol):
+    """A store for small named values of this node, kept in its metadata."""
+
+    def get(self, name: str) -> bytes | None: ...
+
+    async def set(self, name: str, value: bytes | None) -> None:
+        """Store a value and return once it is durable. None deletes the name."""
+        ...
+
+
+class Measurement(NamedTuple):
+    """The last measurement of a disk's file system. `total` is 0 if there is none."""
+
+    free: int = 0
+    total: int = 0
+    volume: VolumeState = VolumeState()
+    device: int | None = None
+
+
+class Disk:
+    """The disk below one directory. Any thread may call the methods that are not coroutines."""
+
+    def __init__(self, files: Files, clock: Clock, role: DiskRole, path: str, id: str) -> None:
+        """`files` must not be monitored. `id` stays the same for as long as the disk does."""
+        self.role, self.path, self.id = role, path, id
+        self.space = Measurement()
+        self.is_present: Callable[[], bool] = lambda: files.exists(path)
+        """Blocks, and returns whether the directory is the expected one and not a mount point."""
+        self.probe_path: str | None = None
+        """A file that may be written to test the disk, or None if the node must not write to it."""
+        self.reserve_bytes = 0
+        self.error_count = 0
+        """The I/O errors since the node started."""
+        self.on_change: Callable[[], None] = lambda: None
+        self.operations: dict[int, int] = {}
+        """The monotonic time in microseconds at which each thread began its current call."""
+        self._files, self._clock = files, clock
+        self._health = DiskHealth()
+        self._lock = threading.Lock()
+        self._thread = ThreadPool(1, "disk-check")
+        self._examining: asyncio.Future[None] | None = None
+        self._probe_at_us, self._probe_pause_s = 0, 0.0
+
+    # --- the state
+
+    @property
+    def health(self) -> DiskHealth:
+        """What is known now. It takes the age of the oldest operation into account."""
+        if self.operations and self.oldest_operation_seconds >= STALL_SECONDS:
+            self.note(DiskEvent.STALLED)
+        return self._health
+
+    @property
+    def state(self) -> DiskState:
+        return self.health.state
+
+    @property
+    def oldest_operation_seconds(self) -> float:
+        begun = list(self.operations.values())
+        return (self._clock.monotonic_us() - min(begun)) / 1e6 if begun else 0.0
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether an operation has waited so long that another disk or a peer is preferable."""
+        return self.oldest_operation_seconds >= SLOW_SECONDS
+
+    def restore(self, health: DiskHealth) -> None:
+        """Add what an earlier run has stored to what this run has observed."""
+        with self._lock:
+            now = self._health
+            self._health = DiskHealth(
+                {**health.causes, **now.causes},
+                health.has_unscrubbed_errors or now.has_unscrubbed_errors,
+                health.acknowledged_smart,
+            )
+
+    def note(self, event: DiskEvent, reason: str = "") -> None:
+        with self._lock:
+            before = self._health
+            after = self._health = advance(before, event, self._clock.now_ms(), reason)
+        if after == before:
+            return
+        if after.state is not before.state:
+            why = f": {after.evidence.reason}" if after.evidence and after.evidence.reason else ""
+            state = after.state.value.replace("_", " ")
+            log.warning("The state of the disk of %s is now %r%s", self.path, state, why)
+        self.on_change()
+
+    def note_error(self, error: OSError, *, is_write: bool) -> None:
+        """Record what an error says about the disk. Most, such as ENOENT, say nothing."""
+        reason = error.strerror or str(error)
+        if error.errno in DISK_ERRNOS:
+            self.error_count += 1
+            self.note(DiskEvent.WRITE_FAILED if is_write else DiskEvent.READ_FAILED, reason)
+        elif error.errno == errno.EROFS:
+            self.note(DiskEvent.FOUND_READ_ONLY, reason)
+        elif error.errno in NO_SPACE_ERRNOS:
+            self.note(DiskEvent.OUT_OF_SPACE, reason)
+
+    def note_write(self) -> None:
+        """Record that a write has succeeded."""
+        if not _WRITE_CAUSES.isdisjoint(self._health.causes):
+            self.note(DiskEvent.WRITE_SUCCEEDED)
+
+    def note_presence(self, is_present: bool) -> None:
+        if is_present == (Cause.MISSING in self._health.causes):
+            self.note(DiskEvent.FOUND if is_present else DiskEvent.VANISHED, DISK_MISSING)
+
+    # --- examining it
+
+    async def examine(self, seconds: float = SLOW_SECONDS) -> None:
+        """Measure the disk on its own thread, and test whether its faults have passed.
+
+        Wait at most `seconds`. The examination then continues, and later calls join it.
+        """
+        if self._examining is None or self._examining.done():
+            loop = asyncio.get_running_loop()
+            self._examining = loop.run_in_executor(self._thread, self._examine)
+        done, _ = await asyncio.wait([self._examining], timeout=seconds)
+        for each in done:
+            each.result()
+
+    def _examine(self) -> None:
+        if self._health.state is DiskState.EMPTIED:
+            return
+        thread = threading.get_ident()
+        self.operations[thread] = self._clock.monotonic_us()
+        try:
+            self.note_presence(is_present := self.is_present())
+            if is_present:
+                self._measure()
+            else:
+                self.space = Measurement(device=self.space.device)
+        except OSError as error:
+            self.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+            self.note_error(error, is_write=False)
+        finally:
+            del self.operations[thread]
+        if not self.is_slow:
+            self.note(DiskEvent.RESPONDED)
+
+    def _measure(self) -> None:
+        files, path = self._files, self.path
+        free, total = files.free_bytes(path), files.total_bytes(path)
+        self.space = Measurement(free, total, files.volume(path), files.device(path))
+        causes = self._health.causes
+        if self.probe_path is None:
+            self.note_write()  # the faults of writes mean nothing
+        elif not self.space.volume.writable:
+            self.note(DiskEvent.FOUND_READ_ONLY)
+        elif total and free < self.reserve_bytes + BLOCK_BYTES:
+            self.note(DiskEvent.OUT_OF_SPACE)
+        elif not _WRITE_CAUSES.isdisjoint(causes) or Cause.STALLED in causes:
+            self._probe(self.probe_path)
+
+    def _probe(self, path: str) -> None:
+        """Write and sync a small file, less often the longer that fails."""
+        if self._clock.monotonic_us() < self._probe_at_us:
+            return
+        try:
+            with suppress(FileNotFoundError):
+                self._files.remove(path)
+            with closing(self._files.open(path, OpenMode.CREATE)) as file:
+                file.write_at(0, [bytes(4096)])
+                file.sync()
+            self._files.remove(path)
+        except OSError as error:
+            if error.errno in (*DISK_ERRNOS, *NO_SPACE_ERRNOS, errno.EROFS):
+                self.note_error(error, is_write=True)
+            else:
+                self.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+            pause_s = self._probe_pause_s
+            self._probe_at_us = self._clock.monotonic_us() + int(pause_s * 1e6)
+            self._probe_pause_s = min(_PROBE_SECONDS_MAX, pause_s + RECHECK_SECONDS)
+        else:
+            self._probe_at_us, self._probe_pause_s = 0, 0.0
+            self.note_write()
+
+    def close(self) -> None:
+        """Stop its thread. This does not wait, because the thread may hang."""
+        self._thread.shutdown(wait=False)
+
+
+class Disks:
+    """All disks of a node. Create it on the event loop."""
+
+    def __init__(self, files: Files, clock: Clock) -> None:
+        self.files, self.clock = files, clock
+        self.listeners: list[Callable[[], None]] = []
+        """Called on the event loop after the health of a disk has changed."""
+        self.by_path: tuple[Disk, ...] = ()
+        """The disks with the longest paths first, so that the first match for a file is right."""
+        self._disks: list[Disk] = []
+        self._state: SmallState | None = None
+        self._stored: dict[str, list[Any]] = {}
+        self._changed = asyncio.Event()
+        self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
+
+    def __iter__(self) -> Iterator[Disk]:
+        return iter(list(self._disks))
+
+    def add(self, role: DiskRole, path: str, id: str) -> Disk:
+        """Monitor a directory. Its disk begins with the state that was stored under `id`."""
+        disk = Disk(self.files, self.clock, role, path.rstrip("/") or "/", id)
+        disk.on_change = self._note_change
+        self._restore(disk)
+        self._list([*self._disks, disk])
+        return disk
+
+    def remove(self, disk: Disk) -> None:
+        """Stop monitoring a directory, and forget its state."""
+        self._list([each for each in self._disks if each is not disk])
+        self._stored.pop(disk.id, None)
+        disk.close()
+        self._note_change()
+
+    def _list(self, disks: list[Disk]) -> None:
+        self._disks = disks
+        self.by_path = tuple(sorted(disks, key=lambda disk: -len(disk.path)))
+
+    def load(self, state: SmallState) -> None:
+        """Restore the stored states, and store them in `state` from now on."""
+        self._state = state
+        try:
+            stored = state.get(STATES)
+            self._stored = {} if stored is None else dict(decode(stored, _TAG))
+        except StorageFailed as error:
+            log.warning("The states of the disks are forgotten: %s", error.message)
+        for disk in self._disks:
+            self._restore(disk)
+
+    def _restore(self, disk: Disk) -> None:
+        if disk.id in self._stored:
+            disk.restore(DiskHealth.unpack(self._stored[disk.id]))
+
+    async def save(self) -> None:
+        """Store the states durably, if they have changed. Raises DiskFull, StorageFailed."""
+        if self._state is None:
+            return
+        # The states of the backup disks are kept until their service has started.
+        wanted = self._stored | {disk.id: disk.health.pack() for disk in self._disks}
+        wanted = {id: packed for id, packed in wanted.items() if packed != DiskHealth().pack()}
+        encoded = encode(_TAG, sorted(wanted.items())) if wanted else None
+        if encoded != self._state.get(STATES):
+            await self._state.set(STATES, encoded)
+        self._stored = wanted
+
+    async def examine(self) -> None:
+        """Examine all disks at once. One that hangs delays this by a second."""
+        await asyncio.gather(*(disk.examine() for disk in self._disks))
+
+    async def run(self) -> None:
+        """Until cancelled, store each change, and examine the disks whose faults can pass."""
+        is_saved = True
+        while True:
+            is_due = not is_saved or bool(self._faulty())
+            if not await wait_for_event(self._changed, RECHECK_SECONDS if is_due else None):
+                await asyncio.gather(*(disk.examine() for disk in self._faulty()))
+            self._changed.clear()
+            is_saved = await self._try_to_save()
+
+    def _faulty(self) -> list[Disk]:
+        return [
+            disk
+            for disk in self._disks
+            if disk.state is not DiskState.EMPTIED and _PASSING_CAUSES & disk.health.causes.keys()
+        ]
+
+    async def _try_to_save(self) -> bool:
+        try:
+            async with asyncio.timeout(RECHECK_SECONDS):
+                await self.save()
+        except (NodeError, TimeoutError) as error:
+            # The health checks report why the metadata can't be written.
+            log.debug("The states of the disks are stored later: %r", error)
+            return False
+        return True
+
+    async def close(self) -> None:
+        await self._try_to_save()
+        for disk in self._disks:
+            disk.close()
+
+    def _note_change(self) -> None:
+        if threading.get_ident() != self._loop_thread:
+            with suppress(RuntimeError):  # a hung call has outlived the event loop
+                self._loop.call_soon_threadsafe(self._note_change)
+            return
+        self._changed.set()
+        for listener in self.listeners:
+            listener()
