@@ -23,7 +23,7 @@ program.
       NodeError
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
                             DiskFull NodeStopping ClockInsane TooBusy ClusterKeyUnavailable
-        StorageFailed       DamagedRow BlockMissing BlockCorrupt
+        StorageFailed       DamagedRow BlockMissing BlockCorrupt DiskUnavailable
         StartupError        ConfigError DataDirError
     InvariantBroken
 """
@@ -358,6 +358,10 @@ class BlockMissing(StorageFailed):
 
 class BlockCorrupt(StorageFailed):
     """A data block does not match its hash and was quarantined."""
+
+
+class DiskUnavailable(Unavailable, StorageFailed):
+    """A disk is missing or is not responding. Try again."""
 
 
 class StartupError(NodeError):

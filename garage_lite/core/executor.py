@@ -14,7 +14,8 @@ import weakref
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor
-from queue import SimpleQueue
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -59,6 +60,31 @@ class ThreadPool(Executor):
             )
             thread.start()
             self._threads.append(thread)
+
+    def fail_queued(self, error: Callable[[], Exception]) -> None:
+        """Drop the jobs that have not started, and give each an `error()`. Call it on the loop."""
+        with suppress(Empty):
+            while not self._closed and (taken := self._jobs.get_nowait()) is not None:
+                if not taken[0].done():
+                    taken[0].set_exception(error())
+
+    def finish(self) -> asyncio.Future[None]:
+        """Shut down, and return a future that is done once the submitted jobs have finished.
+
+        Unlike `shutdown` on another thread, it leaves nothing to wait for if a job never returns.
+        """
+        if self._closed or not self._threads:
+            done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            done.set_result(None)
+        else:
+            done = self.submit(self._join_others)
+        self.shutdown(wait=False)
+        return done
+
+    def _join_others(self) -> None:
+        for thread in self._threads:
+            if thread is not threading.current_thread():
+                thread.join()
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop accepting jobs. With `wait`, return once the submitted jobs have finished."""

@@ -7,10 +7,10 @@ request. Large blocks are left to the operating system's page cache.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
@@ -19,10 +19,11 @@ from typing import Final, TypeVar
 from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockIo
-from garage_lite.core.disk.block.jobs import run_job, timed
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.block.jobs import DiskJobs, run_job, timed
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.monitor import DISK_ERRNOS, SmallState
-from garage_lite.core.errors import NodeError
+from garage_lite.core.errors import DiskUnavailable, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES
@@ -35,6 +36,7 @@ T = TypeVar("T")
 
 SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
 _UNREADABLE_MAX: Final = 10_000
+_UNREADABLE: Final = "a block can't be read"
 READ_ATTEMPTS: Final = 8
 """Maximum number of corrupt copies of one block that a read encounters before it fails."""
 
@@ -52,7 +54,8 @@ class BlockOptions:
     """Name of this node in marker files."""
     reads_max: int = 16
     threads: int = 4
-    """Number of writer threads, and also of reader threads."""
+    """Number of reader threads of each disk. Half as many write to it, and half as many compress
+    for all disks."""
     pack_bytes: int = PACK_BYTES
 
 
@@ -107,33 +110,78 @@ class BlockContext:
         self.small_cache: ByteCache[bytes] = ByteCache(0)
         """The cache is disabled unless the server enables it, so that simulated nodes always read
         their disks."""
-        names = () if pool else ("block-write", "block-read")
-        self._owned = [ThreadPool(options.threads, name) for name in names]
-        self.writers: Executor = pool or self._owned[0]
-        self._readers: Executor = pool or self._owned[1]
-        self.reads = asyncio.Semaphore(options.reads_max)
+        self._owned: list[ThreadPool] = []
+
+        def threads(count: int, name: str) -> Executor:
+            if pool is not None:
+                return pool
+            self._owned.append(ThreadPool(count, name))
+            return self._owned[-1]
+
+        def jobs(*directories: BlockDirectory) -> DiskJobs:
+            readers, writers = threads(options.threads, "block-read"), threads(half, "block-write")
+            return DiskJobs(
+                [each.disk for each in directories], readers, writers, options.reads_max
+            )
+
+        half = max(options.threads // 2, 1)
+        self._computers = threads(half, "block-compute")
+        self._jobs: dict[BlockDirectory | None, DiskJobs] = {
+            each: jobs(each) for each in io.directories.values()
+        }
+        first, *others = self._jobs.values()
+        self._jobs[None] = jobs(*io.directories.values()) if others else first
+        self.writers = self.writers_of(None)
+        self.reads = self._jobs[None].reads
         self.space = StorageSpace(
             state, options.node[:16], used_bytes, lambda: self.read(io.is_low)
         )
         self.space.check_disks = lambda: self.read(partial(io.check_room, BLOCK_BYTES + PAGE_BYTES))
 
     async def close(self) -> None:
-        """Wait for the jobs in flight."""
-        loop = asyncio.get_running_loop()
+        """Wait for the jobs in flight, except on a disk that is not responding."""
+        for jobs in dict.fromkeys(self._jobs.values()):
+            for pool in (jobs.writers, jobs.readers):
+                if isinstance(pool, ThreadPool) and pool in self._owned:
+                    with suppress(DiskUnavailable):
+                        jobs.check_responding()
+                        await jobs.wait(pool.finish(), "the disk's threads did not stop")
         for pool in self._owned:
-            await loop.run_in_executor(None, pool.shutdown)
+            pool.shutdown(wait=False)
 
-    async def write(self, job: Callable[[], T], what: str) -> T:
-        return await run_job(self.writers, job, what)
+    def jobs_of(self, directory: BlockDirectory | None) -> DiskJobs:
+        """Return the threads and the deadline of a directory's disk.
 
-    async def read(self, job: Callable[[], T]) -> T:
-        return await run_job(self._readers, job, "a block can't be read")
+        None is for jobs that may touch any disk. They fail while any disk is not responding.
+        """
+        return self._jobs[directory]
 
-    async def read_blocks(self, job: Callable[[], T]) -> T:
-        """Like `read`, for a job that is timed and counts against `reads_max`."""
+    def writers_of(self, directory: BlockDirectory | None) -> Executor:
+        """Return a disk's writer threads. Wait for their jobs with `jobs_of(directory).wait`."""
+        return self._jobs[directory].writers
+
+    async def compute(self, job: Callable[[], T]) -> T:
+        """Run a job that touches no disk, such as compression."""
+        return await run_job(self._computers, job, "a block was not converted")
+
+    async def write(
+        self, job: Callable[[], T], what: str, directory: BlockDirectory | None = None
+    ) -> T:
+        """Run a job that changes a directory. Raises DiskUnavailable, DiskFull, StorageFailed."""
+        jobs = self._jobs[directory]
+        return await jobs.run(jobs.writers, job, what)
+
+    async def read(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
+        """Run a job that reads a directory. Raises DiskUnavailable, StorageFailed."""
+        jobs = self._jobs[directory]
+        return await jobs.run(jobs.readers, job, _UNREADABLE)
+
+    async def read_blocks(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
+        """Like `read`, for a job that is timed and counts against the disk's `reads_max`."""
+        jobs = self._jobs[directory]
         with timed(self.read_times, "block read"):
-            async with self.reads:
-                return await self.read(job)
+            async with jobs.reads:
+                return await jobs.run(jobs.readers, job, _UNREADABLE)
 
     def cache_if_small(self, block: BlockHash, content: bytes) -> None:
         """Blocks are content-addressed, so a cached one is never stale."""

@@ -42,7 +42,7 @@ from garage_lite.core.disk.fs.atomic import (
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, STATES, Disk, Disks, SmallState
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.errors import DataDirError, StorageFailed
+from garage_lite.core.errors import DataDirError, DiskUnavailable
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
@@ -96,7 +96,7 @@ class BlockDirectory:
     def check_mounted(self) -> None:
         """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
         if not self.mounted():
-            raise StorageFailed(f"the data of {self.path} is missing; is its disk mounted?")
+            raise DiskUnavailable(f"the data of {self.path} is missing; is its disk mounted?")
 
     def allow_packs(self) -> None:
         """Raise the marker's format durably. Raises OSError or StorageFailed."""

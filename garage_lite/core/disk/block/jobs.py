@@ -1,22 +1,34 @@
-"""Runs the blocking jobs of the block store, times them, and translates their errors."""
+"""Runs the blocking jobs of the block store, times them, and translates their errors.
+
+Each disk has its own threads, so one that hangs takes no others. When it counts as not responding,
+its queued jobs are dropped, and every waiter gets DiskUnavailable. A running job can't be stopped.
+It is *abandoned*: it may still finish after its caller has released its locks. That is safe because
+a job changes only its own disk, and that disk takes no new job until the abandoned ones have ended.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
-from typing import Protocol, TypeVar
+from functools import partial
+from typing import Any, Final, Protocol, TypeVar
 
-from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
-from garage_lite.core.errors import DiskFull, NodeError, StorageFailed
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
+from garage_lite.core.errors import DiskFull, DiskUnavailable, NodeError, StorageFailed
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.disks import Cause, DiskEvent
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.tracing import current, step
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+
+WATCH_SECONDS: Final = 0.5
+"""How often the state of a disk is checked while a caller waits for it."""
 
 
 class RunJob(Protocol):
@@ -47,6 +59,110 @@ def storage_error(error: OSError, what: str) -> NodeError:
     if isinstance(error, PermissionError) and error.filename:
         what = f"{what}: {error.filename}"
     return StorageFailed(f"{what}: {error.strerror or error}")
+
+
+def not_responding(disk: Disk) -> DiskUnavailable:
+    return DiskUnavailable(f"the disk of {disk.path} is not responding")
+
+
+class DiskJobs:
+    """The threads of one data disk, and the deadline of their jobs. Use it on the event loop.
+
+    With several disks, it is for jobs that may touch any of them, and stops if one of them does.
+    """
+
+    def __init__(
+        self, disks: Sequence[Disk], readers: Executor, writers: Executor, reads_max: int
+    ) -> None:
+        self.readers, self.writers = readers, writers
+        self.reads = asyncio.Semaphore(reads_max)
+        """Bounds the blocks that are being read."""
+        self._disks = disks
+        self._waiters: dict[asyncio.Future[None], asyncio.Future[Any]] = {}
+        """The job that each caller waits for."""
+        self._abandoned: dict[asyncio.Future[Any], Disk] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def stalled(self) -> Disk | None:
+        """The disk because of which no job is accepted, if any."""
+        for disk in self._disks:
+            if Cause.STALLED in disk.health.causes:
+                return disk
+        return next(iter(self._abandoned.values())) if self._abandoned else None
+
+    def check_responding(self) -> None:
+        """Raise DiskUnavailable if no job is accepted. Call it before using a pool directly."""
+        if (disk := self.stalled) is not None:
+            raise not_responding(disk)
+
+    async def run(self, pool: Executor, job: Callable[[], T], what: str) -> T:
+        """Run a blocking job in `readers` or `writers`. See `wait`."""
+        self.check_responding()
+        return await self.wait(asyncio.get_running_loop().run_in_executor(pool, job), what)
+
+    async def wait(self, future: asyncio.Future[T], what: str) -> T:
+        """Like `wait_for_job`, but abandon the job and raise DiskUnavailable once the disk counts
+        as not responding. That also ends the wait of a cancelled caller."""
+        cancelled: asyncio.CancelledError | None = None
+        try:
+            while not future.done() and future not in self._abandoned:
+                waiter = self._add_waiter(future)
+                try:
+                    await waiter
+                except asyncio.CancelledError as error:
+                    cancelled = error
+                finally:
+                    del self._waiters[waiter]
+            if cancelled is not None:
+                if future.done():
+                    _log_failure(future)
+                raise cancelled
+            if not future.done():
+                raise not_responding(self._abandoned[future])
+            return future.result()
+        except OSError as error:
+            raise storage_error(error, what) from error
+        finally:
+            del future, cancelled  # see `wait_for_job`
+
+    def _add_waiter(self, future: asyncio.Future[Any]) -> asyncio.Future[None]:
+        loop = future.get_loop()
+        waiter: asyncio.Future[None] = loop.create_future()
+        self._waiters[waiter] = future
+        future.add_done_callback(partial(_wake, waiter))
+        if self._timer is None:
+            self._timer = loop.call_later(WATCH_SECONDS, self._watch)
+        return waiter
+
+    def _watch(self) -> None:
+        self._timer = None
+        if (disk := self.stalled) is not None:
+            self.abandon(disk)
+        elif self._waiters:
+            self._timer = asyncio.get_running_loop().call_later(WATCH_SECONDS, self._watch)
+
+    def abandon(self, disk: Disk) -> None:
+        """Give up all jobs because of `disk`."""
+        for pool in (self.readers, self.writers):
+            if isinstance(pool, ThreadPool):
+                pool.fail_queued(partial(not_responding, disk))
+        for waiter, future in self._waiters.items():
+            if not future.done() and future not in self._abandoned:
+                self._abandoned[future] = disk
+                future.add_done_callback(self._forget)
+            _wake(waiter, future)
+
+    def _forget(self, future: asyncio.Future[Any]) -> None:
+        disk = self._abandoned.pop(future)
+        _log_failure(future)
+        if not self._abandoned and not disk.is_slow:
+            disk.note(DiskEvent.RESPONDED)
+
+
+def _wake(waiter: asyncio.Future[None], _: asyncio.Future[Any]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)
 
 
 async def run_job(pool: Executor, job: Callable[[], T], what: str) -> T:
@@ -80,5 +196,10 @@ async def _wait_until_done(future: asyncio.Future[T]) -> None:
             await asyncio.wait([future])
         except asyncio.CancelledError:
             continue
-    if not future.cancelled() and (error := future.exception()) is not None:
+    _log_failure(future)
+
+
+def _log_failure(future: asyncio.Future[Any]) -> None:
+    error = None if future.cancelled() else future.exception()
+    if error is not None and not isinstance(error, DiskUnavailable):
         log.warning("a cancelled block operation failed: %s", error)

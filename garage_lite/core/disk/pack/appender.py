@@ -214,6 +214,7 @@ class PackAppender:
             except OSError:
                 self._with_folder.discard(directory.id)
                 raise
+            self._io.set_directory(id, directory)
             pack = self._active[directory.id] = self.open_packs[id] = OpenPack(id, directory)
             pack.file = file
             self._unsynced.append(pack)

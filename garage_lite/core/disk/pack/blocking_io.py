@@ -1,7 +1,8 @@
 """Blocking operations on pack files, except for appending. OSError propagates.
 
 The index does not say in which data directory a pack is, so packs can be moved between directories
-while the node is stopped. No file is kept open, so a pack that has vanished is noticed at once.
+while the node is stopped. They are listed at startup, so that finding a pack asks no disk. No file
+is kept open, so a pack that has vanished is noticed at once.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
+from garage_lite.core.health.disks import Cause, DiskState
 from garage_lite.core.ports import Files, OpenMode
 
-_REMEMBERED_MAX: Final = 4096
 _NO_HOLES: Final = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, *NO_SPACE_ERRNOS})
 """Errors with which a file system declines to punch a hole. Compaction then rewrites the pack."""
 
@@ -51,22 +52,35 @@ class PackIo:
         self.directories = directories
         self.usage = BlockUsage()
         """Counts packs by the first bytes of their ids, as it counts blocks by their hashes."""
-        self._last_seen: dict[bytes, BlockDirectory] = {}
+        self._places: dict[bytes, BlockDirectory] = {}
+        """The directory of each pack. For 2 TB, this takes under 1 MB."""
+        self._listed: set[BlockDirectory] = set()
 
-    # --- lookup
+    # --- lookup. Only `size` and the methods after it block.
+
+    @property
+    def used_directories(self) -> list[BlockDirectory]:
+        """The directories that have not been emptied."""
+        return [each for each in self.directories if each.disk.state is not DiskState.EMPTIED]
+
+    def set_directory(self, pack: bytes, directory: BlockDirectory) -> None:
+        """Use the pack's file in this directory from now on."""
+        self._places[pack] = directory
+
+    def known_directory(self, pack: bytes) -> BlockDirectory | None:
+        """Return the directory in which a pack was last seen, unless that has been emptied."""
+        known = self._places.get(pack)
+        return None if known is None or known.disk.state is DiskState.EMPTIED else known
 
     def directory_of(self, pack: bytes) -> BlockDirectory:
-        """Return the directory that has a pack, or any directory if none has it."""
+        """Return the directory of a pack. For an unknown pack, return one that could not be listed
+        and so may have it, or else any directory."""
         if len(self.directories) == 1:
             return self.directories[0]
-        known = self._last_seen.get(pack)
-        for directory in (known, *self.directories) if known else self.directories:
-            if self.files.exists(pack_path(directory.path, pack)):
-                if len(self._last_seen) >= _REMEMBERED_MAX:
-                    self._last_seen.clear()
-                self._last_seen[pack] = directory
-                return directory
-        return self.directories[0]
+        if (known := self.known_directory(pack)) is not None:
+            return known
+        used = self.used_directories or self.directories
+        return next((each for each in used if each not in self._listed), used[0])
 
     def path_of(self, pack: bytes) -> str:
         return pack_path(self.directory_of(pack).path, pack)
@@ -98,8 +112,22 @@ class PackIo:
             return allocated_bytes(self.size(pack) or 0)
         return self.allocated(pack)
 
+    def packs_in(self, directory: BlockDirectory) -> list[bytes]:
+        """List the packs of a directory, and remember where they are.
+
+        Of two copies of a pack, one in a directory that is being given up is not used.
+        """
+        packs = list_packs(self.files, directory.path)
+        if directory.mounted():
+            self._listed.add(directory)
+        for pack in packs:
+            known = self.known_directory(pack)
+            if known is None or (_is_leaving(known) and not _is_leaving(directory)):
+                self._places[pack] = directory
+        return packs
+
     def all_packs(self) -> set[bytes]:
-        return {pack for each in self.directories for pack in list_packs(self.files, each.path)}
+        return {pack for each in self.used_directories for pack in self.packs_in(each)}
 
     # --- reading
 
@@ -185,6 +213,7 @@ class PackIo:
         with self.changing(pack), suppress(FileNotFoundError):
             self.files.remove(pack_path(directory, pack))
         self.files.sync_directory(f"{directory}/{FOLDER}")
+        self._places.pop(pack, None)
 
     # --- counting
 
@@ -211,6 +240,10 @@ class PackIo:
         self.usage.begin_recount(folder, leaves)
         while not self.usage.continue_recount(measure):
             pass
+
+
+def _is_leaving(directory: BlockDirectory) -> bool:
+    return directory.read_only or Cause.EMPTYING in directory.disk.health.causes
 
 
 def _leaf_of(pack: bytes) -> int:

@@ -50,6 +50,7 @@ from garage_lite.core.errors import (
     NodeError,
     StorageFailed,
 )
+from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy
@@ -137,6 +138,9 @@ class PackedBlocks:
         opened, placement = await open_directories(
             disks, directories, state, entropy, options.node, options.reserve_bytes
         )
+        for directory in opened:
+            if not directory.disk.is_slow:  # it may have been stored as not responding
+                directory.disk.note(DiskEvent.RESPONDED)
         files = MonitoredFiles(disks)
         block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
         store = cls(disks, block_io, state, index, entropy, options, pool)
@@ -229,9 +233,7 @@ class PackedBlocks:
         nodes."""
         if not compress or self._io.compresses_quickly(sum(map(len, parts))):
             return self._io.prepare(parts, compress=compress)
-        return await self.context.write(
-            partial(self._io.prepare, parts, compress=compress), "a block was not compressed"
-        )
+        return await self.context.compute(partial(self._io.prepare, parts, compress=compress))
 
     async def check_room(self) -> None:
         """Raise DiskFull if no block at all can be stored, so that none is fetched in vain."""
@@ -360,7 +362,7 @@ class PackedBlocks:
     async def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
         """Return the verified, uncompressed content of a block from another node. Raises
         BlockCorrupt."""
-        return await self.context.read(partial(self._io.expand, block, stored))
+        return await self.context.compute(partial(self._io.expand, block, stored))
 
     async def get(self, block: BlockHash) -> bytes:
         """Return a block's verified, uncompressed content.
