@@ -22,7 +22,8 @@ program.
         BadContent          BadDigest IncompleteBody BodyTooLarge
       NodeError
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
-                            DiskFull NodeStopping ClockInsane TooBusy ClusterKeyUnavailable
+                            DiskFull DiskNotResponding NodeStopping ClockInsane TooBusy
+                            ClusterKeyUnavailable
         StorageFailed       DamagedRow BlockMissing BlockCorrupt DiskUnavailable
         StartupError        ConfigError DataDirError
     InvariantBroken
@@ -317,6 +318,11 @@ class Recovering(Unavailable):
 
 class DiskFull(Unavailable):
     """disk full: this node accepts no more data; reads and deletes still work."""
+
+
+class DiskNotResponding(Unavailable):
+    # Unlike DiskUnavailable it is no StorageFailed, which readers of rows take for damage.
+    """A disk is not responding. Try again later."""
 
 
 class NodeStopping(Unavailable):

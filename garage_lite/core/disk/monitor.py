@@ -13,11 +13,11 @@ import logging
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from garage_lite.core import optional
 from garage_lite.core.codec import decode, encode
-from garage_lite.core.errors import NodeError, StorageFailed
+from garage_lite.core.errors import DiskNotResponding, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import (
     SLOW_SECONDS,
@@ -32,8 +32,11 @@ from garage_lite.core.health.disks import (
 from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.ports import Clock, Files, OpenMode, VolumeState
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 DISK_ERRNOS: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG})
 """Errors that mean that the disk or its file system is damaged."""
@@ -45,6 +48,8 @@ RECHECK_SECONDS: Final = 5.0
 """How often a disk is examined while it has a fault that can pass."""
 _PROBE_SECONDS_MAX: Final = 60.0
 """The longest pause between two test writes to a disk that refuses them."""
+_CALL_THREADS: Final = 2
+"""The threads of `Disk.run`, so that one long call does not delay the short ones."""
 _TAG: Final = 1
 _WRITE_CAUSES: Final = frozenset({Cause.WRITE_FAILURE, Cause.READ_ONLY, Cause.NO_SPACE})
 _PASSING_CAUSES: Final = _WRITE_CAUSES | {Cause.MISSING, Cause.STALLED}
@@ -90,6 +95,7 @@ class Disk:
         self._health = DiskHealth()
         self._lock = threading.Lock()
         self._thread = ThreadPool(1, "disk-check")
+        self._calls = ThreadPool(_CALL_THREADS, "disk-call")
         self._examining: asyncio.Future[None] | None = None
         self._probe_at_us, self._probe_pause_s = 0, 0.0
 
@@ -115,6 +121,14 @@ class Disk:
     def is_slow(self) -> bool:
         """Whether an operation has waited so long that another disk or a peer is preferable."""
         return self.oldest_operation_seconds >= SLOW_SECONDS
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether it is not responding now. Unlike the state, this ends as soon as it answers."""
+        is_stalled = self.oldest_operation_seconds >= STALL_SECONDS
+        if is_stalled:
+            self.note(DiskEvent.STALLED)
+        return is_stalled
 
     def restore(self, health: DiskHealth) -> None:
         """Add what an earlier run has stored to what this run has observed."""
@@ -157,6 +171,50 @@ class Disk:
     def note_presence(self, is_present: bool) -> None:
         if is_present == (Cause.MISSING in self._health.causes):
             self.note(DiskEvent.FOUND if is_present else DiskEvent.VANISHED, DISK_MISSING)
+
+    # --- calls that may hang
+
+    def not_responding(self) -> DiskNotResponding:
+        text = "The disk of {path} is not responding."
+        return DiskNotResponding(coded("disk.not_responding", text, path=self.path))
+
+    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Like `asyncio.to_thread`, but on this disk's own threads. See `call` and `wait`."""
+        if self.is_stalled:
+            raise self.not_responding()
+        loop = asyncio.get_running_loop()
+        return await self.wait(loop.run_in_executor(self._calls, self.call, function, *arguments))
+
+    def call(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Call a blocking function as an operation of this disk.
+
+        One that can take long on a working disk must use `MonitoredFiles`, whose calls count as
+        its progress.
+        """
+        thread = threading.get_ident()
+        self.operations[thread] = self._clock.monotonic_us()
+        try:
+            return function(*arguments)
+        finally:
+            self.operations.pop(thread, None)
+
+    async def wait(self, job: asyncio.Future[T]) -> T:
+        """Return the result of a thread's job, or raise DiskNotResponding once the disk has
+        stalled. A job that has not begun is then dropped, and one that has may still take effect.
+        """
+        try:
+            while not job.done():
+                if self.is_stalled:
+                    raise self.not_responding()
+                await asyncio.wait([job], timeout=self.seconds_until_stalled)
+            return job.result()
+        finally:
+            job.cancel()
+
+    @property
+    def seconds_until_stalled(self) -> float:
+        """When a caller that waits for this disk should look at `is_stalled` again."""
+        return max(0.01, STALL_SECONDS - self.oldest_operation_seconds)
 
     # --- examining it
 
@@ -229,8 +287,12 @@ class Disk:
             self.note_write()
 
     def close(self) -> None:
-        """Stop its thread. This does not wait, because the thread may hang."""
+        """Stop its threads without waiting, because they may hang. A late caller gets new ones,
+        which end when the disk is no longer referenced."""
         self._thread.shutdown(wait=False)
+        self._calls.shutdown(wait=False)
+        self._thread = ThreadPool(1, "disk-check")
+        self._calls = ThreadPool(_CALL_THREADS, "disk-call")
 
 
 class Disks:
@@ -298,8 +360,9 @@ class Disks:
         self._stored = wanted
 
     async def examine(self) -> None:
-        """Examine all disks at once. One that hangs delays this by a second."""
-        await asyncio.gather(*(disk.examine() for disk in self._disks))
+        """Examine all but the backup disks at once. One that hangs delays this by a second."""
+        used = [disk for disk in self._disks if disk.role is not DiskRole.BACKUP]
+        await asyncio.gather(*(disk.examine() for disk in used))
 
     async def run(self) -> None:
         """Until cancelled, store each change, and examine the disks whose faults can pass."""
@@ -312,10 +375,13 @@ class Disks:
             is_saved = await self._try_to_save()
 
     def _faulty(self) -> list[Disk]:
+        """The next backup finds out whether the other faults of its disk have passed."""
         return [
             disk
             for disk in self._disks
-            if disk.state is not DiskState.EMPTIED and _PASSING_CAUSES & disk.health.causes.keys()
+            if disk.state is not DiskState.EMPTIED
+            and ({Cause.STALLED} if disk.role is DiskRole.BACKUP else _PASSING_CAUSES)
+            & disk.health.causes.keys()
         ]
 
     async def _try_to_save(self) -> bool:

@@ -37,6 +37,7 @@ class MonitoredFiles:
         if disk is None:
             return call(*arguments)
         thread, operations = get_ident(), disk.operations
+        is_nested = thread in operations  # in `Disk.call`
         operations[thread] = self._now_us()
         try:
             return call(*arguments)
@@ -44,7 +45,10 @@ class MonitoredFiles:
             disk.note_error(error, is_write=is_write)
             raise
         finally:
-            operations.pop(thread, None)
+            if is_nested:
+                operations[thread] = self._now_us()
+            else:
+                operations.pop(thread, None)
 
     def open(self, path: str, mode: OpenMode) -> File:
         disk = self.disk_of(path)

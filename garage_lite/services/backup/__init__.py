@@ -12,6 +12,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     format1        reads and converts the folders of format 1
     generations    chooses a generation, and removes what none needs
     host           locks, mount points and file ownership
+    folder_disks   the disks of a node's backup folders
     mounts         remembers each folder's disk, and each destination's last root
     settings       collects a node's key, configuration and secrets
     cluster_keys   collects and restores the cluster keys of SSE-S3

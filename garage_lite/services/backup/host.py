@@ -15,6 +15,8 @@ from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.lock import locked, try_lock
+from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.services.backup.errors import BackupFailed
@@ -144,20 +146,38 @@ class InThread(Protocol):
     def __call__(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]: ...
 
 
-@contextlib.asynccontextmanager
-async def threads(count: int) -> AsyncIterator[tuple[InThread, contextlib.ExitStack]]:
-    """Yield a way to run blocking calls, and a stack for the locks and files that they use.
-
-    The stack is closed after the last call has ended, even if its caller was cancelled.
-    """
-    loop, pool, stack = (
-        asyncio.get_running_loop(),
-        ThreadPool(count, "backup"),
-        contextlib.ExitStack(),
+def _not_responding(disk: Disk) -> BackupFailed:
+    return BackupFailed(
+        f"The disk of {disk.path} is not responding. Check its cable and its power supply."
     )
 
+
+@contextlib.asynccontextmanager
+async def threads(
+    count: int, disk: Disk | None = None
+) -> AsyncIterator[tuple[InThread, contextlib.ExitStack]]:
+    """Yield a way to run blocking calls, and a stack for the locks and files that they use.
+
+    The stack is closed after the last call has ended, even if its caller was cancelled. Once `disk`
+    is not responding, entering and the calls raise BackupFailed, and leaving does not wait.
+    """
+    if disk is not None and disk.is_stalled:
+        raise _not_responding(disk)
+    loop, stack = asyncio.get_running_loop(), contextlib.ExitStack()
+    pool, closer = ThreadPool(count, "backup"), ThreadPool(1, "backup-close")
+
+    async def in_time(job: asyncio.Future[T], disk: Disk) -> T:
+        try:
+            return await disk.wait(job)
+        except DiskNotResponding as error:
+            raise _not_responding(disk) from error
+
     def run(function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
-        return loop.run_in_executor(pool, function, *arguments)
+        if disk is None:
+            return loop.run_in_executor(pool, function, *arguments)
+        if disk.is_stalled:
+            raise _not_responding(disk)
+        return asyncio.create_task(in_time(loop.run_in_executor(pool, function, *arguments), disk))
 
     def close() -> None:
         pool.shutdown()
@@ -166,4 +186,7 @@ async def threads(count: int) -> AsyncIterator[tuple[InThread, contextlib.ExitSt
     try:
         yield run, stack
     finally:
-        await asyncio.shield(loop.run_in_executor(None, close))
+        closed = asyncio.shield(loop.run_in_executor(closer, close))
+        closer.shutdown(wait=False)
+        with contextlib.suppress(DiskNotResponding):  # the stack is closed when it responds
+            await (closed if disk is None else disk.wait(closed))

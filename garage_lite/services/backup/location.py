@@ -16,6 +16,8 @@ from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 
 if TYPE_CHECKING:
+    from garage_lite.core.disk.monitor import Disk
+    from garage_lite.core.ports import Files
     from garage_lite.services.backup.repository.root import Owner
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 
@@ -32,6 +34,13 @@ _FORMS: Final = (
 
 class NoBackup(BackupFailed):
     """The location holds no backup."""
+
+
+class FolderDisk(NamedTuple):
+    """The disk of a folder that a running node uses, and the files that report to it."""
+
+    disk: Disk
+    files: Files
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +62,8 @@ class Location:
     """Further limits for writing, which the backup shares with other traffic of the node."""
     is_compromised: bool = False
     """Whether an intruder may have the secrets of the node that made the backup."""
+    on: FolderDisk | None = field(default=None, repr=False, compare=False)
+    """With it, calls fail once the folder's disk is not responding. A command waits instead."""
 
     @property
     def is_folder(self) -> bool:

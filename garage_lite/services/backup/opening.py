@@ -101,13 +101,14 @@ class _Destination:
 
 @contextlib.asynccontextmanager
 async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination]:
-    async with threads(READS_MAX) as (run, locks), contextlib.AsyncExitStack() as stack:
+    disk = location.on and location.on.disk
+    async with threads(READS_MAX, disk) as (run, locks), contextlib.AsyncExitStack() as stack:
         backend: Backend
         s3 = None
         if location.connect is not None:
             backend = await stack.enter_async_context(location.connect())
         elif location.is_folder:
-            backend = FolderBackend(host, location.address, run, locks)
+            backend = FolderBackend(host, location.address, run, locks, location.on)
         elif location.address.startswith(FRIEND):
             raise InvalidArgument(f"{location.address} can only be reached through its node.")
         else:

@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.errors import DiskNotResponding, InvalidArgument
 from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
@@ -20,6 +21,7 @@ from garage_lite.core.health.backups import (
     Progress,
     ScheduleOptions,
 )
+from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.limits import MIB
 from garage_lite.node import Node
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
@@ -36,7 +38,7 @@ from garage_lite.services.backup.repository.backend import (
     WrongPassphrase,
 )
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
-from garage_lite.services.backup.repository.root import ROOT, Root
+from garage_lite.services.backup.repository.root import Root
 from garage_lite.services.backup.running import node_claimant
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
@@ -156,19 +158,29 @@ class Destination:
         address = self._location.address
         await asyncio.to_thread(remember_root, self._host, self._directory, address, seen)
 
-    async def _has_file(self, name: str) -> bool:
-        path = f"{self._location.address}/{name}"
+    async def _ask_folder(self, question: Callable[[Disk], bool]) -> bool:
+        assert self._location.on is not None
+        disk = self._location.on.disk
         try:
-            return await asyncio.to_thread(self._host.files.exists, path)
-        except OSError:  # A run reports the failing disk.
+            return await disk.run(question, disk)
+        except (OSError, DiskNotResponding):  # A run reports the failing disk.
             return False
 
     async def is_folder_there(self) -> bool:
-        return await self._has_file(ROOT)
+        def look(disk: Disk) -> bool:
+            disk.note_presence(is_present := disk.is_present())
+            return is_present
+
+        return await self._ask_folder(look)
 
     async def is_folder_damaged(self) -> bool:
         """Return whether a verification has left a note of damage."""
-        return await self._has_file(DAMAGE_FOUND)
+        exists = self._host.files.exists
+        return await self._ask_folder(lambda disk: exists(f"{disk.path}/{DAMAGE_FOUND}"))
+
+    def _note(self, event: DiskEvent) -> None:
+        if self._location.on is not None:
+            self._location.on.disk.note(event)
 
     @contextlib.contextmanager
     def _explaining_absence(self) -> Iterator[None]:
@@ -200,15 +212,21 @@ class Destination:
         async with source as opened:
             with self._explaining_absence():
                 created = await create(self._host, opened, self._location, report, may_create=False)
+        if self._location.on is not None:
+            await self._location.on.disk.examine()  # while it is awake
         return created.root, created.copied_bytes
 
     async def verify(self, report: Callable[[Progress], None], *, sample: bool) -> Finding | None:
         size = SAMPLE_BYTES if sample else None
+        if not sample:
+            self._note(DiskEvent.SCRUB_STARTED)
         try:
             found = await verify(self._host, self._location, report, sample_bytes=size)
         except (BackupDamaged, NoBackup, WrongPassphrase) as error:
             is_unplugged = isinstance(error, NoBackup) and self._location.is_folder
             return Finding(error.message, is_damage=not is_unplugged)
+        if not sample:
+            self._note(DiskEvent.SCRUB_FINISHED)
         if count := found.damage.count:
             then = "The next backup repairs it." if found.is_noted else "Check its disk."
             message = f"The backup is damaged (files or blocks affected: {count}). {then}"

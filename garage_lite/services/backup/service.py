@@ -35,6 +35,7 @@ from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.node import Node
+from garage_lite.services.backup.folder_disks import FolderDisks
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
@@ -103,6 +104,8 @@ class BackupService:
         """Returns the way to reach the box of the friend with this name."""
         self.offsite_limits: Sequence[Limit] = ()
         """The node's own bandwidth limits."""
+        self._disks = FolderDisks(node.disks)
+        self._disks.keep_only(self._addresses())
         self._activity: _Activity | None = None
         self._requested = {each.address for each in self.record.destinations if each.is_requested}
         self._to_verify: set[str] = set()
@@ -227,6 +230,7 @@ class BackupService:
             bandwidth=schedule.bandwidth,
             connect=connect,
             limits=() if schedule.is_folder else self.offsite_limits,
+            on=self._disks.of(address),
         )
 
     async def location(self, address: str) -> Location:
@@ -305,6 +309,8 @@ class BackupService:
                 return record.changed(address, **fields)
 
             await self._store(change)
+            if run is None and old is not None and old.generations:
+                self._disks.forget(address)
             if replaced is not None:
                 self._forget(replaced)
             if old is not None and old.bandwidth != fields["bandwidth"]:
@@ -377,6 +383,7 @@ class BackupService:
             changed = change(self.record)
             await self._node.state.set_together(changed.rows())
             self.record = changed
+            self._disks.keep_only(self._addresses())
         self._scheduler.wake()
 
     def _forget(self, address: str) -> None:
@@ -514,16 +521,17 @@ class BackupService:
         before = self.record.find(address)
         if before is None or not before.is_folder or address in self._to_verify:
             return
-        folder = await self._open(Location(address))
+        folder = await self._open(Location(address, on=self._disks.of(address)))
+        is_there = await folder.is_folder_there()
         if before.failure is not None:
-            if not await folder.is_folder_there():
+            if not is_there:
                 self._present.discard(address)
             elif address not in self._present and self.record.find(address) is not None:
                 self._present.add(address)
                 self._requested.add(address)
             return
         self._present.add(address)
-        if await folder.is_folder_damaged() and not self._exclusive.locked():
+        if is_there and await folder.is_folder_damaged() and not self._exclusive.locked():
             failure = FailedRun(self._host.clock.now_ms(), _DAMAGE_NOTED)
             await self._note(
                 lambda now: now.failed(address, failure) if now.find(address) == before else now

@@ -19,9 +19,10 @@ from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
 from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove_if_unused
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
+from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, OpenMode
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
-from garage_lite.services.backup.location import Claimant
+from garage_lite.services.backup.location import Claimant, FolderDisk
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
@@ -47,10 +48,19 @@ def roots_lost(address: str) -> BackupFailed:
 class FolderBackend:
     is_offsite = False
 
-    def __init__(self, host: Host, path: str, run: InThread, locks: contextlib.ExitStack) -> None:
+    def __init__(
+        self,
+        host: Host,
+        path: str,
+        run: InThread,
+        locks: contextlib.ExitStack,
+        on: FolderDisk | None = None,
+    ) -> None:
         """`locks` must be closed only after the last call in `run` has ended."""
         self.address = path
-        self._host, self._files, self._run, self._locks = host, host.files, run, locks
+        self._host, self._run, self._locks = host, run, locks
+        self._disk = None if on is None else on.disk
+        self._files = host.files if on is None else on.files
         self._has_root = False
         self._durable: set[str] = set()
         """The subdirectories that are known to survive a power cut."""
@@ -60,7 +70,9 @@ class FolderBackend:
             with self._explaining_errors():
                 return function(*arguments)
 
-        return await self._run(explained)
+        if self._disk is None:
+            return await self._run(explained)
+        return await self._run(self._disk.call, explained)
 
     @contextlib.contextmanager
     def _explaining_errors(self) -> Iterator[None]:
@@ -133,6 +145,8 @@ class FolderBackend:
             raise
         files.sync_directory(directory)
         files.uncache(path)
+        if self._disk is not None and buffers:  # a full disk has room for an empty file
+            self._disk.note_write()
         if name in (ROOT, ROOT_COPY):
             self._has_root = True
 
@@ -231,6 +245,8 @@ class FolderBackend:
             files.make_directory(path)
         self._locks.enter_context(host.lock_folder(path, to_write=True))
         if not host.may_write(path):
+            if self._disk is not None:
+                self._disk.note(DiskEvent.FOUND_READ_ONLY)
             raise PermissionError(
                 errno.EACCES, "it is read-only, or this user may not write to it", path
             )

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 from garage_lite.core.ports import Buffer
 from garage_lite.services.backup.errors import BackupFailed as BackupFailed
+
+ROOT: Final = "garage-lite-backup"
+ROOT_COPY: Final = f"{ROOT}.copy"
 
 
 class DestinationFull(BackupFailed):

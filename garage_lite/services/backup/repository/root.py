@@ -25,6 +25,8 @@ from typing import Any, Final, NamedTuple
 from blake3 import blake3
 
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.services.backup.repository.backend import ROOT as ROOT
+from garage_lite.services.backup.repository.backend import ROOT_COPY as ROOT_COPY
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.keys import (
     KDF_KIB,
@@ -36,8 +38,6 @@ from garage_lite.services.backup.repository.keys import (
 from garage_lite.services.backup.repository.retention import Candidate, Retention, kept
 
 FORMAT: Final = 2
-ROOT: Final = "garage-lite-backup"
-ROOT_COPY: Final = f"{ROOT}.copy"
 ROOT_BYTES_MAX: Final = 8 * MIB
 _PADDING_BYTES: Final = 16 * KIB
 _LAST_MS: Final = 253_402_214_400_000
