@@ -113,7 +113,7 @@ def named_commands(text: str) -> list[tuple[str, ...]]:
         if words[:1] == ["garage-lite"]:
             options = 3 if words[1:2] == ["-c"] else 1
             found.append(tuple(words[options : options + 2]))
-        elif len(words) > 1 and words[0] in groups:
+        elif len(words) > 1 and words[0] in groups and not line.startswith(" " * 8):
             found.append(tuple(words[:2]))
     return found
 

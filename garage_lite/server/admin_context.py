@@ -56,7 +56,6 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         features=node.features,
         metadata=node.metadata,
         metadata_space=metadata_space,
-        metadata_volume=lambda: files.volume(config.metadata_dir),
         workers=node.workers,
         bucket_jobs=Lazy(partial(_load_bucket_jobs, node)),
         cluster=node.cluster,

@@ -21,6 +21,7 @@ from garage_lite.cli.grammar import (
     block,
     bucket,
     cluster_key,
+    disk,
     domain,
     dynamic_dns,
     friend,
@@ -61,8 +62,8 @@ GLOBAL_OPTIONS: Final = (
 )
 
 _GROUPS: Final = (
-    *(service, node, recovery_kit, cluster_key, backup, friend, worker, block, loss, meta, tools),
-    *(layout, bucket, key, account, admin_token, notification, imports, mirror, domain),
+    *(service, node, recovery_kit, cluster_key, backup, friend, worker, block, disk, loss, meta),
+    *(tools, layout, bucket, key, account, admin_token, notification, imports, mirror, domain),
     *(dynamic_dns, auto_update, repair),
 )
 """In the order of the help text."""

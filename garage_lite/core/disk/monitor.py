@@ -27,7 +27,9 @@ from garage_lite.core.health.disks import (
     DiskHealth,
     DiskRole,
     DiskState,
+    DiskStatus,
     advance,
+    merged,
 )
 from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.ports import Clock, Files, OpenMode, VolumeState
@@ -360,9 +362,32 @@ class Disks:
         self._stored = wanted
 
     async def examine(self) -> None:
-        """Examine all but the backup disks at once. One that hangs delays this by a second."""
-        used = [disk for disk in self._disks if disk.role is not DiskRole.BACKUP]
-        await asyncio.gather(*(disk.examine() for disk in used))
+        """Examine the disks with data and metadata at once. One that hangs delays this by a
+        second."""
+        own = (disk for disk in self._disks if disk.role is not DiskRole.BACKUP)
+        await asyncio.gather(*(disk.examine() for disk in own))
+
+    def grouped(self) -> list[list[Disk]]:
+        """Return the disks as their owner knows them: the metadata is added to the first data
+        directory in use that was on the same file system when both were last examined."""
+        groups = [[disk] for disk in self._disks if disk.role is not DiskRole.METADATA]
+        for own in (disk for disk in self._disks if disk.role is DiskRole.METADATA):
+            beside = (
+                group
+                for group in groups
+                if group[0].role is DiskRole.DATA
+                and group[0].state is not DiskState.EMPTIED
+                and group[0].space.device == own.space.device is not None
+            )
+            if (group := next(beside, None)) is None:
+                groups.insert(0, [own])
+            else:
+                group.append(own)
+        return groups
+
+    def statuses(self) -> list[DiskStatus]:
+        """Return what is known of each of the `grouped` disks, without asking them."""
+        return [_status(group) for group in self.grouped()]
 
     async def run(self) -> None:
         """Until cancelled, store each change, and examine the disks whose faults can pass."""
@@ -407,3 +432,17 @@ class Disks:
         self._changed.set()
         for listener in self.listeners:
             listener()
+
+
+def _status(group: list[Disk]) -> DiskStatus:
+    first = group[0]
+    free, total, volume, _ = first.space
+    gets_writes = any(
+        disk.role is not DiskRole.BACKUP
+        and disk.probe_path is not None
+        and disk.health.causes.keys().isdisjoint({Cause.EMPTYING, Cause.EMPTIED})
+        for disk in group
+    )
+    health, roles = merged(disk.health for disk in group), tuple(disk.role for disk in group)
+    inodes = volume.free_inodes, volume.total_inodes
+    return DiskStatus(first.path, free, total, health, *inodes, first.id, roles, gets_writes)

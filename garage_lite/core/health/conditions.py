@@ -13,6 +13,14 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final
 
+from garage_lite.core.health.disks import (
+    TAKES_WRITES,
+    UNAVAILABLE,
+    Cause,
+    DiskRole,
+    DiskState,
+    DiskStatus,
+)
 from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind
 
 AWAY_SECONDS: Final = 300
@@ -36,6 +44,8 @@ OBJECTS_SHOWN_MAX: Final = 50
 class ConditionKind(Enum):
     NODE_OFF = "node_off"
     DISK_FAILED = "disk_failed"
+    """A disk is missing or not responding, or its writes fail. The detail `state` says which."""
+    DISK_FAILING = "disk_failing"
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
     DATA_RECOVERED = "data_recovered"
@@ -95,6 +105,10 @@ BACKUP_KINDS: Final = frozenset(
     }
 )
 """Kinds that are about one scheduled destination."""
+DISK_KINDS: Final = frozenset(
+    {ConditionKind.DISK_FAILED, ConditionKind.DISK_FAILING, ConditionKind.DISK_READ_ONLY}
+)
+"""Kinds that are about the state of one disk."""
 LOSES_COPIES: Final = frozenset(
     {
         ConditionKind.DISK_FAILED,
@@ -103,7 +117,7 @@ LOSES_COPIES: Final = frozenset(
         ConditionKind.OBJECTS_UNREADABLE,
     }
 )
-"""Kinds with which a node is not a complete replica."""
+"""Kinds with which a node is not a complete replica. See `HealthCondition.loses_copies`."""
 FAILS_WRITES: Final = frozenset(
     {
         ConditionKind.DISK_FAILED,
@@ -113,7 +127,8 @@ FAILS_WRITES: Final = frozenset(
         ConditionKind.METADATA_FAILED,
     }
 )
-"""Kinds with which writes to a node can always fail. See `HealthCondition.fails_writes`."""
+"""Kinds with which writes to a node can fail, unless another disk takes them. See
+`HealthCondition.fails_writes`."""
 KIND_OF_LOSS: Final = {
     LossKind.DAMAGED_WAL: ConditionKind.WAL_DAMAGED,
     LossKind.DAMAGED_METADATA: ConditionKind.METADATA_DAMAGED,
@@ -125,13 +140,15 @@ KIND_OF_LOSS: Final = {
     LossKind.REPAIRED: ConditionKind.BAD_DATA_REPAIRED,
 }
 REFUSES_WRITES: Final = "refusesWrites"
-"""The detail that says whether a full disk or a wrong clock makes the node refuse writes now."""
+"""The detail that says whether a disk or a wrong clock makes the node refuse writes now."""
 FROM_BACKUP: Final = "backup: "
 """The start of the reason of a recovery from a backup. The backup's address follows."""
 TURNED_OFF: Final = "turnedOff"
 """The detail of a backup's condition that has ended because its schedule was removed."""
 IS_BACK: Final = "isBack"
 """The detail of an ended outage that says whether the node came back or was removed."""
+IS_RETIRED: Final = "isRetired"
+"""The detail of a disk's condition that has ended because the node no longer uses the disk."""
 WENT_BACK: Final = "wentBack"
 """The detail of a clock that no other clock contradicts, but that is behind the node's data. It
 may have been ahead before, and be right now."""
@@ -147,8 +164,9 @@ class HealthCondition:
 
     @property
     def key(self) -> str:
-        """Identifies the condition. Each certificate, recovery and destination has its own."""
-        names = ("certificate", "at", "destination")
+        """Identifies the condition. Each disk, certificate, recovery and destination has its
+        own."""
+        names = ("path",) if self.kind in DISK_KINDS else ("certificate", "at", "destination")
         own = "".join(f":{self.detail[by]}" for by in names if by in self.detail)
         return f"{self.kind.value}:{self.node}{own}"
 
@@ -159,6 +177,12 @@ class HealthCondition:
             return "data_healed"
         if IS_BACK in self.detail:
             return "node_back" if self.detail[IS_BACK] else "node_removed"
+        if self.detail.get(IS_RETIRED):
+            return "disk_retired"
+        if self.kind is ConditionKind.DISK_FAILED and self._is_unavailable_disk:
+            return f"disk_{self.detail['state']}"
+        if self.kind is ConditionKind.DISK_FAILING and self.detail.get("role") == "backup":
+            return "backup_disk_failing"
         if self.detail.get(WENT_BACK):
             return "clock_went_back"
         if self.detail.get(TURNED_OFF):
@@ -172,7 +196,18 @@ class HealthCondition:
         """Whether writes to the node can fail."""
         # An older release does not say so, and keeps the last 1 % of a disk free.
         is_full = self.kind is ConditionKind.DISK_FULL and self.detail.get("percent", 0) <= 1
-        return self.kind in FAILS_WRITES or bool(self.detail.get(REFUSES_WRITES, is_full))
+        return bool(self.detail.get(REFUSES_WRITES, is_full or self.kind in FAILS_WRITES))
+
+    @property
+    def _is_unavailable_disk(self) -> bool:
+        return self.detail.get("state") in {state.value for state in UNAVAILABLE}
+
+    @property
+    def loses_copies(self) -> bool:
+        """Whether the node can't supply all its data. A disk whose writes fail is still read."""
+        if self.kind is ConditionKind.DISK_FAILED and "state" in self.detail:
+            return self._is_unavailable_disk
+        return self.kind in LOSES_COPIES
 
     @property
     def fails_reads(self) -> bool:
@@ -182,7 +217,7 @@ class HealthCondition:
     @property
     def is_fault(self) -> bool:
         """Whether the node can't be called healthy."""
-        return self.fails_writes or self.may_lack_data
+        return self.kind in FAILS_WRITES or self.fails_writes or self.may_lack_data
 
     @property
     def may_lack_data(self) -> bool:
@@ -215,19 +250,6 @@ class BackupObservation:
     is_overdue: bool = False
     is_unconfirmed: bool = False
     """Whether the owner has yet to type its generated passphrase back."""
-
-
-@dataclass(frozen=True, slots=True)
-class DiskStatus:
-    path: str
-    free: int
-    total: int
-    failed: str | None = None
-    """Reason why the disk no longer accepts data."""
-    writable: bool = True
-    free_inodes: int = 0
-    total_inodes: int = 0
-    """0 for a file system without a fixed number of inodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -376,13 +398,8 @@ def _local_conditions(
         yield HealthCondition(
             ConditionKind.METADATA_DAMAGED, me, {**name, "reason": observed.metadata_damaged}
         )
-    failed = next((disk for disk in observed.disks if disk.failed is not None), None)
-    if failed is not None:
-        detail = {**name, "path": failed.path, "reason": failed.failed}
-        yield HealthCondition(ConditionKind.DISK_FAILED, me, detail)
-    read_only = next((disk for disk in observed.disks if not disk.writable), None)
-    if read_only is not None:
-        yield HealthCondition(ConditionKind.DISK_READ_ONLY, me, {**name, "path": read_only.path})
+    for disk in observed.disks:
+        yield from _disk_conditions(observed, disk, name, open_keys)
     freeing = {"freeingMinutes": observed.freeing_minutes} if observed.freeing_minutes else {}
     if any(loss.kind in METADATA_KINDS for loss in observed.losses):
         freeing["keepsBlocks"] = True
@@ -419,6 +436,39 @@ def _local_conditions(
     all_up = all(seen.is_up for seen in observed.nodes)
     if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
+
+
+def _disk_conditions(
+    observed: Observations, disk: DiskStatus, name: dict[str, str], open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    """Yield the disk's most severe condition. It also remains failing if it was reported so."""
+    if disk.health.state is DiskState.EMPTIED:
+        return
+    role = DiskRole.METADATA if DiskRole.METADATA in disk.roles else disk.roles[0]
+    detail: dict[str, Any] = {**name, "path": disk.path, "disk": disk.id, "role": role.value}
+    is_explained = role is DiskRole.METADATA and observed.metadata_failed is not None
+    fault = disk.health.without(Cause.EMPTYING, Cause.NO_SPACE, Cause.IO_ERRORS, Cause.SMART)
+    if role is not DiskRole.BACKUP and fault.evidence is not None:  # a backup reports its own
+        others = (each for each in observed.disks if DiskRole.DATA in each.roles)
+        has_other = any(each.gets_writes and each.health.state in TAKES_WRITES for each in others)
+        is_read_only = fault.state is DiskState.READ_ONLY
+        kind = ConditionKind.DISK_READ_ONLY if is_read_only else ConditionKind.DISK_FAILED
+        more = {
+            "state": fault.state.value,
+            "reason": fault.evidence.reason,
+            "since": fault.evidence.since_ms,
+            REFUSES_WRITES: role is DiskRole.METADATA or not has_other,
+        }
+        found = HealthCondition(kind, observed.me, detail | more)
+        if not is_explained or fault.state in UNAVAILABLE or found.key in open_keys:
+            yield found
+        is_explained = True
+    if signs := disk.health.failure_signs:
+        smart = disk.health.causes.get(Cause.SMART)
+        more = {"reason": signs, "smart": smart.reason if smart else ""}
+        found = HealthCondition(ConditionKind.DISK_FAILING, observed.me, detail | more)
+        if not is_explained or found.key in open_keys:
+            yield found
 
 
 def loss_condition(loss: Loss, node: str, name: str) -> HealthCondition:
@@ -509,7 +559,7 @@ def _key_conditions(observed: Observations) -> Iterator[HealthCondition]:
 def _inode_conditions(
     observed: Observations, name: dict[str, str], open_keys: Collection[str]
 ) -> Iterator[HealthCondition]:
-    for disk in observed.disks:
+    for disk in (each for each in observed.disks if each.gets_writes):
         detail = {**name, "path": disk.path, "count": disk.free_inodes}
         condition = HealthCondition(ConditionKind.NO_INODES, observed.me, detail)
         # One block can need three inodes: its file and two directories.
@@ -536,10 +586,18 @@ def _space_conditions(
     observed: Observations, name: dict[str, str], open_keys: Collection[str]
 ) -> Iterator[HealthCondition]:
     """Yield the most severe space condition of the fullest disk."""
-    living = [disk for disk in observed.disks if disk.failed is None and disk.total > 0]
+    living = [
+        disk
+        for disk in observed.disks
+        if disk.gets_writes
+        and disk.total > 0
+        and disk.health.state not in (*UNAVAILABLE, DiskState.FAILED)
+    ]
     if not living:
         return
-    fullest = min(living, key=lambda disk: disk.free / disk.total)
+    # A disk can refuse writes although it reports free space, as with a quota or mergerfs.
+    refusing = [disk for disk in living if Cause.NO_SPACE in disk.health.causes]
+    fullest = min(refusing or living, key=lambda disk: disk.free / disk.total)
     percent = 100 * fullest.free / fullest.total
     for kind, limit in (
         (ConditionKind.DISK_FULL, FULL_PERCENT),
@@ -550,6 +608,6 @@ def _space_conditions(
             detail[REFUSES_WRITES] = observed.is_disk_full
         condition = HealthCondition(kind, observed.me, detail)
         limit += HYSTERESIS_PERCENT if condition.key in open_keys else 0
-        if observed.is_disk_full or percent <= limit:
+        if observed.is_disk_full or refusing or percent <= limit:
             yield condition
             return

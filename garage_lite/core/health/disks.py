@@ -156,6 +156,12 @@ class DiskHealth:
         """Since when and why the disk has its state, unless it is working."""
         return None if self.cause is None else self.causes[self.cause]
 
+    @property
+    def failure_signs(self) -> str:
+        """Why the disk should be replaced, whatever its state is, or ""."""
+        signs = (self.causes.get(cause) for cause in (Cause.SMART, Cause.IO_ERRORS))
+        return "; ".join(each.reason or "I/O errors" for each in signs if each is not None)
+
     def without(self, *causes: Cause) -> DiskHealth:
         return replace(self, causes={c: e for c, e in self.causes.items() if c not in causes})
 
@@ -172,6 +178,24 @@ class DiskHealth:
             known[name]: Evidence(at, why) for name, at, why, *_ in stored[0] if name in known
         }
         return cls(causes, stored[1], stored[2])
+
+
+@dataclass(frozen=True, slots=True)
+class DiskStatus:
+    """A disk as it is reported. `total` is 0 if its space is unknown."""
+
+    path: str
+    free: int
+    total: int
+    health: DiskHealth = field(default_factory=DiskHealth)
+    free_inodes: int = 0
+    total_inodes: int = 0
+    """0 for a file system without a fixed number of inodes."""
+    id: str = ""
+    roles: tuple[DiskRole, ...] = (DiskRole.DATA,)
+    gets_writes: bool = True
+    """Whether the node is meant to write to it. That is not so if it is configured as read-only,
+    is being emptied, or has only backups."""
 
 
 def advance(health: DiskHealth, event: DiskEvent, now_ms: int, reason: str = "") -> DiskHealth:

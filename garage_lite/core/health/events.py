@@ -14,7 +14,9 @@ from typing import Any, Final
 
 from garage_lite.core.health.conditions import (
     BACKUP_KINDS,
+    DISK_KINDS,
     IS_BACK,
+    IS_RETIRED,
     MOMENTARY,
     REFUSES_WRITES,
     REPORTER_KINDS,
@@ -23,6 +25,7 @@ from garage_lite.core.health.conditions import (
     HealthCondition,
     Observations,
 )
+from garage_lite.core.health.disks import DiskState
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
@@ -88,14 +91,26 @@ def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
     """Drop the events that say the same as an earlier one of the list.
 
     A write of the log that seemed to fail may have been stored, and is then repeated. Turning a
-    backup off ends all of its conditions at once.
+    backup off or retiring a disk ends all of its conditions at once. A disk whose problem has
+    become another one is not said to work again.
     """
     first: dict[tuple[Any, ...], HealthEvent] = {}
     for event in events:
         about = event.about
-        what = (about.node, about.detail.get("path")) if about.detail.get(TURNED_OFF) else about.key
+        ends_all = about.detail.get(TURNED_OFF) or about.detail.get(IS_RETIRED)
+        what = (about.node, about.detail.get("path")) if ends_all else about.key
         first.setdefault((event.at_ms, event.turn, what), event)
-    return list(first.values())
+    begun = {_disk_and_time(each) for each in first.values() if each.turn is Transition.BEGUN}
+    return [
+        each
+        for each in first.values()
+        if each.turn is not Transition.ENDED or _disk_and_time(each) not in begun - {None}
+    ]
+
+
+def _disk_and_time(event: HealthEvent) -> tuple[str, Any, int] | None:
+    about = event.about
+    return (about.node, about.detail.get("path"), event.at_ms) if about.kind in DISK_KINDS else None
 
 
 def new_events(
@@ -137,15 +152,21 @@ def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:
     """Return whether an active condition must be reported again."""
     if condition.kind is ConditionKind.UPDATE_FAILED:
         return condition.detail.get("version") not in (None, reported.detail.get("version"))
+    if condition.kind is ConditionKind.DISK_FAILING:
+        return condition.detail.get("smart") not in ("", reported.detail.get("smart"))
     # The names of lost objects may be found after the loss has been reported.
     return bool(condition.detail.get("objects") and not reported.detail.get("objects"))
 
 
 def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition:
-    """Mark a removed node or backup schedule, so that it is not reported as working again."""
+    """Mark a removed node, disk or backup schedule, so that it is not said to work again."""
     if condition.kind is ConditionKind.NODE_OFF:
         is_back = any(node.id == condition.node for node in seen.nodes)
         return replace(condition, detail={**condition.detail, IS_BACK: is_back})
+    if condition.kind in DISK_KINDS and "disk" in condition.detail:
+        used = {disk.id for disk in seen.disks if disk.health.state is not DiskState.EMPTIED}
+        if condition.detail["disk"] not in used:
+            return replace(condition, detail={**condition.detail, IS_RETIRED: True})
     scheduled = [each.address for each in seen.backups]
     path = condition.detail.get("path")
     if condition.kind not in BACKUP_KINDS or path in scheduled or (path is None and scheduled):

@@ -24,6 +24,7 @@ class NoticeKind(Enum):
     RETIRING = "retiring"
     REBALANCING = "rebalancing"
     COPYING = "copying"
+    EMPTYING = "emptying"
     CHECKING = "checking"
     COMPACTION_STOPPED = "compaction_stopped"
 
@@ -52,6 +53,7 @@ class NodeProgress:
     has_alarm: bool = False
     """It distrusts its clock, shares its identity with a process, or has a forked layout."""
     has_stopped_compacting: bool = False
+    is_emptying_disk: bool = False
 
 
 def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: bool) -> list[Notice]:
@@ -85,6 +87,8 @@ def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
         yield NoticeKind.RECOVERING
     elif node.is_copying:
         yield NoticeKind.COPYING
+    if node.is_emptying_disk:
+        yield NoticeKind.EMPTYING
     if node.is_checking:
         yield NoticeKind.CHECKING
     if node.has_stopped_compacting:

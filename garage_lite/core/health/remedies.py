@@ -145,18 +145,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield from _node_off(condition.node, _ignoring_running_change(situation))
         case ConditionKind.LAYOUT_STUCK:
             yield from _layout_stuck(condition.node, _ignoring_running_change(situation))
-        case ConditionKind.DISK_FAILED:
-            repair = AdminCall(
-                "LaunchRepairOperation", {"node": condition.node, "body": {"repairType": "blocks"}}
-            )
-            yield RemedyAction("restart")
-            yield RemedyAction("replace_disk")
-            if situation.safety.copies > 1:
-                yield RemedyAction("fetch_blocks", (repair,))
-            else:
-                yield RemedyAction("restore_backup")
-        case ConditionKind.DISK_READ_ONLY:
-            yield RemedyAction("check_mount")
+        case ConditionKind.DISK_FAILED | ConditionKind.DISK_FAILING | ConditionKind.DISK_READ_ONLY:
+            yield from _disk_actions(condition, situation)
         case ConditionKind.NO_INODES:
             yield RemedyAction("free_inodes")
         case ConditionKind.METADATA_FAILED:
@@ -204,6 +194,27 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("repair_key_file")
         case ConditionKind.CLOCK_WRONG:
             yield RemedyAction("check_clock" if condition.detail.get(WENT_BACK) else "set_clock")
+
+
+def _disk_actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    if condition.kind is ConditionKind.DISK_FAILING:
+        is_backup = condition.detail.get("role") == "backup"
+        yield RemedyAction("replace_backup_disk" if is_backup else "replace_disk")
+        body = {"disk": condition.detail.get("disk", "")}
+        call = AdminCall("AcknowledgeDisk", {"node": condition.node, "body": body})
+        yield RemedyAction("acknowledge_disk", (call,))
+    elif condition.kind is ConditionKind.DISK_READ_ONLY:
+        yield RemedyAction("check_mount")
+        yield RemedyAction("replace_disk")
+    else:
+        yield RemedyAction("restart" if "state" not in condition.detail else "check_cable")
+        yield RemedyAction("replace_disk")
+        if situation.safety.copies > 1:
+            body = {"repairType": "blocks"}
+            call = AdminCall("LaunchRepairOperation", {"node": condition.node, "body": body})
+            yield RemedyAction("fetch_blocks", (call,))
+        else:
+            yield RemedyAction("restore_backup")
 
 
 def _ignoring_running_change(situation: Situation) -> Situation:

@@ -16,6 +16,7 @@ from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.options import MetadataStatus
 from garage_lite.core.health.backups import BackupRecord
+from garage_lite.core.health.disks import DiskState, merged
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
@@ -346,6 +347,7 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         page.gauge(f"garage_lite_{name}", info, value)
     _parity(page, status)
     _losses(page, context)
+    _disks(page, context)
     _backups(page, context)
     _mirrors(page, context)
     _budgets(page, context)
@@ -379,6 +381,31 @@ def _losses(page: Exposition, context: AdminContext) -> None:
         "garage_lite_unaccepted_loss",
         "Whether this node has a loss of this kind that its owner has not accepted",
         [({"kind": kind.value}, int(kind in losses)) for kind in LossKind],
+    )
+
+
+def _disks(page: Exposition, context: AdminContext) -> None:
+    groups = [({"path": group[0].path}, group) for group in context.disks.grouped()]
+    healths = [(labels, merged(disk.health for disk in group)) for labels, group in groups]
+    page.gauges(
+        "garage_lite_disk_state",
+        "Whether the disk is in this state",
+        [
+            (labels | {"state": state.value}, int(health.state is state))
+            for labels, health in healths
+            for state in DiskState
+        ],
+    )
+    page.gauges(
+        "garage_lite_disk_oldest_operation_seconds",
+        "How long the oldest unfinished operation on the disk has waited",
+        [(labels, max(d.oldest_operation_seconds for d in group)) for labels, group in groups],
+    )
+    page.samples(
+        "garage_lite_disk_errors",
+        "I/O errors of the disk",
+        "counter",
+        [(labels, sum(disk.error_count for disk in group)) for labels, group in groups],
     )
 
 

@@ -10,12 +10,12 @@ import pytest
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
     ConditionKind,
-    DiskStatus,
     HealthCondition,
     NodeObservation,
     Observations,
     conditions,
 )
+from garage_lite.core.health.disks import DiskEvent, DiskHealth, DiskStatus, advance
 from garage_lite.core.health.events import (
     EVENTS_MAX,
     REPEAT_INTERVAL_MS,
@@ -105,14 +105,14 @@ def test_nodes_that_start_together_after_a_day_are_not_called_off() -> None:
 def test_each_node_speaks_for_its_disks_and_its_clock() -> None:
     trio = ThreeNodes()
     trio.more["b"] = {
-        "disks": (replace(GOOD, failed="I/O error"),),
+        "disks": (replace(GOOD, health=advance(DiskHealth(), DiskEvent.WRITE_REFUSED, 1)),),
         "metadata_failed": "I/O error",
         "skew_seconds": -3600,
     }
     trio.look()
     trio.look()
     assert trio.told == [
-        "b: metadata_failed:b begun", "b: disk_failed:b begun", "b: clock_wrong:b begun",
+        "b: metadata_failed:b begun", "b: disk_failed:b:/data begun", "b: clock_wrong:b begun",
     ]  # fmt: skip
     trio.more = {}
     trio.look()

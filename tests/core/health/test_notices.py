@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.health.conditions import ConditionKind, DiskStatus, Observations, conditions
+from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from garage_lite.core.health.disks import DiskEvent, DiskHealth, DiskStatus, advance
 from garage_lite.core.health.notices import NodeProgress, NoticeKind, notices
 from garage_lite.web.admin.handlers.event_messages import notice_text
 from garage_lite.web.i18n import LANGUAGES
@@ -41,7 +42,8 @@ def kinds(open_keys=(), **disk):
 
 def test_a_disk_with_free_bytes_can_still_be_unusable():
     assert kinds() == [], "a file system without a fixed number of inodes"
-    assert kinds(writable=False) == [ConditionKind.DISK_READ_ONLY]
+    read_only = advance(DiskHealth(), DiskEvent.FOUND_READ_ONLY, 1)
+    assert kinds(health=read_only) == [ConditionKind.DISK_READ_ONLY]
     assert kinds(free_inodes=2, total_inodes=100) == [ConditionKind.NO_INODES]
     assert kinds(free_inodes=999, total_inodes=10**6) == [ConditionKind.NO_INODES]
     assert kinds(free_inodes=1500, total_inodes=10**6) == []

@@ -22,9 +22,11 @@ from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.peers import Cluster, NoPeers
+from garage_lite.core.ports import VolumeState
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.admin_tokens import AdminTokens
@@ -101,6 +103,28 @@ def with_workers(context: AdminContext, **methods: Any) -> AdminContext:
     return dataclasses.replace(context, workers=workers)
 
 
+class MetadataVolume(LocalFiles):
+    """A file system of its own for the metadata, whose figures a test can set."""
+
+    free, total, state = 7 * GB, 10 * GB, VolumeState()
+
+    def free_bytes(self, path):
+        return self.free
+
+    def total_bytes(self, path):
+        return self.total
+
+    def volume(self, path):
+        return self.state
+
+    def device(self, path):
+        return -1
+
+
+def metadata_volume(lone: Lone) -> MetadataVolume:
+    return next(disk for disk in lone.context.disks if disk.role is DiskRole.METADATA)._files
+
+
 @pytest_asyncio.fixture
 async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     async with lone_node(tmp_path) as node:
@@ -117,6 +141,8 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     block_files = await open_packed(
         files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
     )
+    metadata_disk = block_files.disks.add(DiskRole.METADATA, str(tmp_path / "meta"), "metadata")
+    metadata_disk.probe_path, metadata_disk._files = str(tmp_path / "probe"), MetadataVolume()
     leases = BlockLeases()
     blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, leases)
     keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)

@@ -14,6 +14,7 @@ from typing import Any
 import aiohttp
 import pytest
 
+from garage_lite.core.health.disks import DiskEvent
 from garage_lite.web.admin import service as admin_service
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from tests.core.layout.build import GB
@@ -263,7 +264,7 @@ async def test_the_page_of_a_working_node(port: Port) -> None:
 async def test_the_page_in_french(port: Port, headers: dict[str, str]) -> None:
     await give_role(port.lone)
     (directory,) = port.lone.context.blocks.files.directories
-    directory.failed = "Input/output error"
+    directory.disk.note(DiskEvent.READ_FAILED, "EIO")
     _, text, _ = await port.ask("GET", "/", headers=headers)
     for shown in ('lang="fr"', "demande votre attention", "256\u00a0Go", "Vérification des blocs"):
         assert shown in text
@@ -273,10 +274,10 @@ async def test_the_page_in_french(port: Port, headers: dict[str, str]) -> None:
 async def test_the_page_tells_what_is_wrong(port: Port) -> None:
     await give_role(port.lone)
     (directory,) = port.lone.context.blocks.files.directories
-    directory.failed = "it broke"
+    directory.disk.note(DiskEvent.READ_FAILED, "it broke")
     text = html.unescape((await port.ask("GET", "/", headers={}))[1])
     assert "something needs your attention" in text
-    assert "has failed" in text and "(it broke)" in text
+    assert "is failing" in text and "(it broke)" in text
 
 
 async def test_the_page_runs_nothing_and_asks_nobody(port: Port) -> None:

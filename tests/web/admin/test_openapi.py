@@ -13,6 +13,7 @@ import pytest
 from blake3 import blake3
 
 from garage_lite import __version__
+from garage_lite.core.health.disks import DiskEvent
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
 from garage_lite.web.admin.protocol.errors import AdminError
@@ -322,4 +323,8 @@ async def _node(answers: Answers) -> None:
     await answers.here("RetryBlockResync", {"all": True})
     await answers.here("PurgeBlocks", [])
     await answers.here("ListLosses")
+    disk = answers.lone.context.blocks.files.directories[0].disk
+    disk.note(DiskEvent.READ_FAILED, "Input/output error")
+    await answers.here("ListDisks")
+    await answers.here("AcknowledgeDisk", {"disk": disk.id})
     await answers.here("AcceptLosses", {"kinds": ["repaired"]})

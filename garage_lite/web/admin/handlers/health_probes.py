@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.errors import GarageLiteError, NodeError
+from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
-    LOSES_COPIES,
     ConditionKind,
-    DiskStatus,
     HealthCondition,
     LimitStatus,
     NodeObservation,
     Observations,
 )
-from garage_lite.core.health.disks import Cause
+from garage_lite.core.health.disks import DiskRole, DiskStatus
 from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.history import Obstacle
@@ -41,7 +37,6 @@ log = logging.getLogger(__name__)
 
 ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
-_METADATA: Final = "metadata_dir"
 _RECENT_MS: Final = 24 * 3_600_000
 
 
@@ -51,7 +46,7 @@ async def observe(context: AdminContext) -> Observations:
     Only the disks and the key file are read in a thread, because they may hang. All other state
     belongs to the event loop.
     """
-    disks = await asyncio.to_thread(_disks, context)
+    disks = await disk_statuses(context)
     keys = await context.storage.keyring.status()
     losses, tracker = await context.workers.losses.refresh(), context.workers.losses.tracker
     missing, is_checking = await _missing_blocks(context)
@@ -72,8 +67,6 @@ async def observe(context: AdminContext) -> Observations:
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
-    if metadata.disk_full:
-        disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
     recovery = tracker.last_recovery
     queues, dropped = context.storage.events.summary()
     return Observations(
@@ -184,34 +177,14 @@ def with_node_names(context: AdminContext, message: str) -> str:
     return message
 
 
-def _failure(directory: BlockDirectory) -> str | None:
-    directory.mounted()
-    causes = directory.disk.health.causes
-    evidence = causes.get(Cause.MISSING) or causes.get(Cause.WRITE_FAILURE)
-    return evidence.reason if evidence else None
-
-
-def _disks(context: AdminContext) -> list[DiskStatus]:
-    disks = []
-    try:
-        spaces = {each.path: each for each in context.blocks.files.directory_spaces()}
-        for each in context.blocks.files.directories:
-            failed = each.failed or _failure(each)
-            if not each.read_only:
-                free, total = spaces[each.path].free_bytes, spaces[each.path].total_bytes
-                disks.append(DiskStatus(each.path, free, total, failed, *each.volume()))
-            elif failed:
-                disks.append(DiskStatus(each.path, 0, 0, failed))
-    except GarageLiteError as error:
-        disks.append(DiskStatus("data_dir", 0, 0, error.message))
-    except OSError as error:
-        disks.append(DiskStatus("data_dir", 0, 0, error.strerror or str(error)))
-    try:
-        space = context.metadata_space()
-        volume = context.metadata_volume()
-        disks.append(DiskStatus(_METADATA, space.available, space.total, None, *volume))
-    except OSError as error:
-        disks.append(DiskStatus(_METADATA, 0, 0, error.strerror or str(error)))
+async def disk_statuses(context: AdminContext) -> list[DiskStatus]:
+    """Examine the disks and return their states. A disk that hangs delays this by a second."""
+    await context.disks.examine()
+    disks = context.disks.statuses()
+    if context.metadata.status().disk_full:
+        return [
+            replace(disk, free=0) if DiskRole.METADATA in disk.roles else disk for disk in disks
+        ]
     return disks
 
 
@@ -265,7 +238,7 @@ def safety(
     def without(affected: Collection[str]) -> set[NodeId]:
         return {node for node in up if node.hex() not in affected}
 
-    intact = without({problem.node for problem in problems if problem.kind in LOSES_COPIES})
+    intact = without({problem.node for problem in problems if problem.loses_copies})
     able = without({problem.node for problem in problems if problem.fails_writes})
     # A node that distrusts its clock or its id refuses its own clients, whatever the quorum is.
     runs_twice = context.mesh is not None and context.mesh.warnings.has_duplicate_id()

@@ -19,6 +19,7 @@ from garage_lite.core.health.conditions import (
     Observations,
     conditions,
 )
+from garage_lite.core.health.disks import Cause
 from garage_lite.core.health.events import HealthEvent, still_open
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
@@ -71,6 +72,7 @@ def _report(
         "comparing": context.workers.sync.has_uncompared_shards(),
         "fetching": seen.is_fetching,
         "gaining": context.workers.block_moves.has_unchecked_partitions(),
+        "emptying": any(Cause.EMPTYING in disk.health.causes for disk in seen.disks),
         "alarms": peer_alarms(context),
         "compactionError": seen.compaction_error,
         "resyncQueueLen": context.workers.resync.length,
@@ -184,4 +186,5 @@ def _progress(
         is_silent=is_silent,
         has_alarm=bool(report.get("alarms")),
         has_stopped_compacting=bool(report.get("compactionError")),
+        is_emptying_disk=bool(report.get("emptying")),
     )

@@ -12,6 +12,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
 from garage_lite.core.health.conditions import BackupObservation
@@ -20,7 +21,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.ports import Clock, VolumeState
+from garage_lite.core.ports import Clock
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -207,8 +208,6 @@ class AdminContext:
     """Renders the response of /metrics, or None if metrics are not served."""
     router_port: RouterPort | None = None
     """Maintains the port mapping on the router, or None if the node has no port of its own."""
-    metadata_volume: Callable[[], VolumeState] = VolumeState
-    """Returns the state of the metadata file system. May block, and raises OSError."""
     started_us: int = 0
     """The start of this process on the monotonic clock."""
     config_text: Callable[[], str] = str
@@ -274,6 +273,10 @@ class AdminContext:
     def blocks(self) -> BlockStore:
         """This node's block store."""
         return self.workers.store
+
+    @property
+    def disks(self) -> Disks:
+        return self.workers.store.files.disks
 
     def data_space(self) -> DiskSpace | None:
         """Return the space on the disks of all data directories, counting each disk once. Return

@@ -10,8 +10,7 @@ from typing import Any
 
 from aiohttp import web
 
-from garage_lite.web.admin.protocol.context import DiskSpace
-from tests.web.admin.conftest import Lone
+from tests.web.admin.conftest import Lone, metadata_volume
 
 GB = 10**9
 LETTER = {"host": "127.0.0.1", "security": "none", "sender": "a@example.org"}
@@ -69,5 +68,5 @@ async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
 
 
 def full(lone: Lone, percent: int) -> None:
-    space = DiskSpace(percent * GB, 100 * GB)
-    object.__setattr__(lone.context, "metadata_space", lambda: space)
+    volume = metadata_volume(lone)
+    volume.free, volume.total = percent * GB, 100 * GB

@@ -37,7 +37,7 @@ async def test_a_disk_that_is_gone_is_noticed_and_back_is_back(lone: Lone) -> No
     (trouble,) = (await kinds(lone)).values()
     assert trouble["kind"] == "disk_failed" and trouble["detail"]["name"] == "attic"
     offered = [action["name"] for action in trouble["actions"]]
-    assert offered == ["restart", "replace_disk", "restore_backup"], "no node has another copy"
+    assert offered == ["check_cable", "replace_disk", "restore_backup"], "no node has another copy"
     shutil.move(f"{directory.path}.away", directory.path)
     assert await kinds(lone) == {}
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from blake3 import blake3
 
-from garage_lite.core.disk.fs.files import LocalFile
+from garage_lite.core.disk.fs.files import LocalFile, LocalFiles
 from garage_lite.core.errors import DiskFull, StorageFailed, Unavailable
 from garage_lite.core.health.conditions import KIND_OF_LOSS
 from garage_lite.core.health.losses import Loss, LossKind
@@ -30,7 +30,7 @@ from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.net.mesh.mesh_world import nodes
 from tests.stored_blocks import Stored, stored_blocks
 from tests.waiting import until_async
-from tests.web.admin.conftest import HERE, lone
+from tests.web.admin.conftest import HERE, lone, metadata_volume
 from tests.web.admin.handlers.objects import put
 from tests.web.admin.handlers.peers import beside
 from tests.web.admin.health.layouts import lay_out
@@ -67,9 +67,11 @@ async def test_a_node_without_a_layout_is_not_well(lone):
 )
 async def test_a_disk_that_takes_no_files(lone, volume, kind, monkeypatch):
     await lay_out(lone, "z")
-    on_metadata = replace(lone.context, metadata_volume=lambda: volume)
-    assert await verdicts(on_metadata) == ({kind}, "degraded", "warn")
-    monkeypatch.setattr(lone.context.blocks.files.directories[0], "volume", lambda: volume)
+    metadata_volume(lone).state = volume
+    assert await verdicts(lone.context) == ({kind}, "degraded", "warn")
+    metadata_volume(lone).state = VolumeState()
+    assert await verdicts(lone.context) == ALL_WELL
+    monkeypatch.setattr(LocalFiles, "volume", lambda *_: volume)
     assert await verdicts(lone.context) == ({kind}, "degraded", "warn")
     safety = (await lone.do("ListClusterTroubles"))["safety"]
     assert safety["readable"] and not safety["writable"]
@@ -86,8 +88,12 @@ async def test_a_disk_whose_writes_fail(lone, monkeypatch):
         patch.setattr(LocalFile, "write_at", fail)
         with pytest.raises(StorageFailed):
             await files.put_batch([(BLOCK, [CONTENT])], compress=False)
-    assert await verdicts(lone.context) == ({"disk_failed"}, "degraded", "warn")
+        assert await verdicts(lone.context) == ({"disk_failed"}, "degraded", "warn")
+        safety = (await lone.do("ListClusterTroubles"))["safety"]
+        assert safety["readable"] and not safety["writable"]
     await files.put_batch([(BLOCK, [CONTENT])], compress=False)
+    assert await verdicts(lone.context) == ({"disk_failing"}, "healthy", "warn")
+    await lone.here("AcknowledgeDisk", {"disk": files.directories[0].path})
     assert await verdicts(lone.context) == ALL_WELL
 
 

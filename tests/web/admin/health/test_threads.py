@@ -7,7 +7,7 @@ metadata store's status sorts the newest rows, which once lost rows during a con
 from __future__ import annotations
 
 import asyncio
-import sys
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
@@ -33,7 +33,7 @@ FOR_THREADS: Final = {
     "disk.monitored_files",
     "disk.pack.store",
     "health.disks",
-    "health.conditions",
+    "executor",
     "heap",
     "optional",
     "text.normalize",
@@ -71,7 +71,10 @@ async def test_only_the_disks_are_asked_in_a_thread(lone: Lone, asker: str) -> N
             entered.add(module.removeprefix(CORE))
 
     async with nodes(1) as (node,):
-        watched = ThreadPoolExecutor(initializer=lambda: sys.setprofile(note))
-        asyncio.get_running_loop().set_default_executor(watched)
-        await ASKERS[asker](beside(lone, node))
+        threading.setprofile(note)  # The threads of the disks and the default pool start later.
+        try:
+            asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
+            await ASKERS[asker](beside(lone, node))
+        finally:
+            threading.setprofile(None)
         assert entered and entered <= FOR_THREADS

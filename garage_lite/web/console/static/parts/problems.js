@@ -13,6 +13,9 @@ import { Notice } from "./status.js";
 function topic({ kind, detail }) {
   if (kind === "data_recovered" && detail?.backup) return "data_healed";
   if (detail?.isBack !== undefined) return detail.isBack ? "node_back" : "node_removed";
+  if (detail?.isRetired) return "disk_retired";
+  if (kind === "disk_failed" && ["missing", "not_responding"].includes(detail?.state)) return `disk_${detail.state}`;
+  if (kind === "disk_failing" && detail?.role === "backup") return "backup_disk_failing";
   if (detail?.wentBack) return "clock_went_back";
   if (detail?.turnedOff) return detail.path ? "backup_off_at" : "backup_off";
   return detail?.destination && ["backup_failed", "backup_overdue"].includes(kind) ? `${kind}_at` : kind;

@@ -1,0 +1,50 @@
+"""The commands `disk list` and `disk acknowledge`."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import print_table
+from garage_lite.core.text.normalize import printable
+from garage_lite.units import format_size
+
+
+async def list_disks(context: Context, api: Api) -> int:
+    """The exit code is 1 if a node did not answer."""
+    values = context.values
+    responses = await api.on_nodes("ListDisks", values["all_nodes"], node=values["node"])
+    reports = _successes(responses)
+    rows = [
+        _row(report["name"], disk)
+        for _, report in sorted(reports.items())
+        for disk in report["disks"]
+    ]
+    print_table([("Node", "Path", "Holds", "Free", "Size", "State"), *rows])
+    for id, why in responses["error"].items():
+        print(f"Node {id[:16]} did not answer: {printable(why)}", file=sys.stderr)
+    return int(bool(responses["error"]))
+
+
+async def acknowledge(context: Context, api: Api) -> int:
+    body = {"disk": context.values["disk"]}
+    _successes(await api.on_nodes("AcknowledgeDisk", False, body, node=context.values["node"]))
+    print("The warning returns if the disk has another error, or if SMART reports a worse state.")
+    return 0
+
+
+def _successes(responses: dict[str, Any]) -> dict[str, Any]:
+    if not responses["success"]:
+        raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
+    return dict(responses["success"])
+
+
+def _row(node: str, disk: dict[str, Any]) -> tuple[str, ...]:
+    sizes = ("-" if disk[n] is None else format_size(disk[n]) for n in ("freeBytes", "totalBytes"))
+    state = disk["state"].replace("_", " ").replace("read only", "read-only")
+    if disk["state"] not in ("failing", "missing") and disk["reason"]:
+        state += f" ({disk['reason']})"
+    if disk["failing"]:
+        state += f"{'' if disk['state'] == 'failing' else ', failing'} ({disk['failing']})"
+    return (node, disk["path"], ", ".join(disk["roles"]), *sizes, state)

@@ -1,0 +1,70 @@
+"""Operations that list a node's disks, and acknowledge that one is failing."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.health.disks import Cause, DiskEvent, DiskStatus
+from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+
+@reads("ListDisks", "node", refresh=False)
+async def list_disks(context: AdminContext, fields: AdminFields) -> Any:
+    """List the disks with their states. A disk with both metadata and data is listed once."""
+    node = context.facts.node
+    return {
+        "name": display_name(context, node) or node.hex()[:16],
+        "disks": [_disk_json(each) for each in await disk_statuses(context)],
+    }
+
+
+@changes("AcknowledgeDisk", "node", password=False, refresh=False)
+async def acknowledge_disk(context: AdminContext, fields: AdminFields) -> Any:
+    """End the warning about a failing disk, until it has another error or SMART gets worse."""
+    name = fields.text("disk")
+    fields.end()
+    await context.disks.examine()
+    parts = named_disk(context, name)
+    if not any({Cause.IO_ERRORS, Cause.SMART} & each.health.causes.keys() for each in parts):
+        text = "The disk of {path} is not reported as failing."
+        raise bad_request(coded("disk.not_failing", text, path=parts[0].path))
+    for each in parts:
+        each.note(DiskEvent.ACKNOWLEDGED)
+    await context.disks.save()
+    return {}
+
+
+def named_disk(context: AdminContext, name: str) -> list[Disk]:
+    """Return the directories of the disk that has this id, this path, or a folder with this path
+    above it. The first gives the disk its id. Raises AdminError unless there is exactly one."""
+    groups = context.disks.grouped()
+    path = f"{name.strip().rstrip('/')}/"
+    found = [g for g in groups if any(name == d.id or path == f"{d.path}/" for d in g)]
+    if not found and path != "/":
+        found = [g for g in groups if any(d.path.startswith(path) for d in g)]
+    if len(found) != 1:
+        text = "{name} is not one of this node's disks, which are {paths}."
+        paths = ", ".join(group[0].path for group in groups)
+        raise bad_request(coded("disk.unknown", text, name=name[:200], paths=paths))
+    return found[0]
+
+
+def _disk_json(disk: DiskStatus) -> dict[str, Any]:
+    evidence = disk.health.evidence
+    return {
+        "id": disk.id,
+        "path": disk.path,
+        "roles": [role.value for role in disk.roles],
+        "state": disk.health.state.value,
+        "since": evidence and format_date(evidence.since_ms),
+        "reason": evidence.reason if evidence else "",
+        "failing": disk.health.failure_signs or None,
+        "freeBytes": disk.free if disk.total else None,
+        "totalBytes": disk.total or None,
+    }
