@@ -131,6 +131,8 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
     "threading": (
+        "appliance.alerts",
+        "services.alerts",
         "core.disk.monitor",
         "core.disk.monitored_files",
         "core.disk.block.usage",

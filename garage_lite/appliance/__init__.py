@@ -6,6 +6,8 @@ uses `join` and `restore`.
     card              the setup code on the memory card
     data_locations    suggests and tests directories for the node's data
     settings          changes the node's addresses and data disks for the console
+    alerts            alerts that the appliance sends by itself, also while its node does not run
+    outages           decides when the node counts as out of service
     offline_jobs      repairs or moves the node's files before the node starts
     disk_move         copies the node's files to another disk
     config_edit       changes one setting in the text of garage.toml

@@ -21,12 +21,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.offline_jobs import JobRunner
+from garage_lite.appliance.outages import Phase
 from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.role import assign_role
 from garage_lite.appliance.settings import SettingsFile, appliance_flags
@@ -58,6 +60,7 @@ from garage_lite.node import METALOG, Node
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET, Refused
 from garage_lite.server.main import (
+    ShutdownEvent,
     install_signal_handlers,
     serving,
     tune_interpreter,
@@ -118,56 +121,67 @@ def run_appliance(options: ApplianceOptions) -> int:
 
 async def _run(options: ApplianceOptions) -> int:
     stopping = install_signal_handlers()
-    notifier = systemd_notifier()
-    files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     with locked(options.directory):
-        if not appliance_flags().allow_world_readable_secrets:
-            protect(secret_paths(files, options.directory))
-        guard = OriginCheck([socket.gethostname()])
-        console = Console(files, options.directory, clock, entropy, guard)
-        console.progress = WizardProgress(files, options.directory)
-        console.privileged = PrivilegedClient(options.caretaker)
-        # Left by an update that is now running or was never started.
-        console.staged_package.discard()
-        if console.account.is_claimed and console.progress.state is WizardState.UNCLAIMED:
-            await console.progress.advance(WizardEvent.CLAIMED)
-        try:
-            await console.account.apply_reset()  # now, so that the new code is published below
-        except OSError as error:
-            log.error("The console's password can't be reset: %s", error)
-        console.account.setup_code(options.card and setup_code_from_card(files, options.card))
-        code_files = [
-            *options.code_files,
-            *([f"{options.card}/{CARD_CODE}"] if options.card else []),
-        ]
-        async with contextlib.AsyncExitStack() as stop:
-            console_listeners = ConsoleListeners(console)
-            await _open_console(stop, console_listeners, options.console)
-            await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
-            appliance = Appliance(options, console_listeners, notifier, stopping.restart)
-            console.machine = appliance
-            stop.push_async_callback(appliance.stop)
-            stop.push_async_callback(appliance.restorer.stop)
-            stop.push_async_callback(appliance.jobs.stop)
-            await stop.enter_async_context(
-                advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
-            )
-            await stop.enter_async_context(
-                publishing_setup_notice(console, code_files, list(console_listeners.ports.values()))
-            )
-            await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
-            notifier.ready("Starting the node")
-            await appliance.jobs.start_requested()
-            await appliance.resume()
-            notify_launcher(appliance.failure)
-            notifier.started(appliance.failure)
-            await stop.enter_async_context(in_background(appliance.follow_disk()))
-            await stop.enter_async_context(in_background(appliance.update_mounts()))
-            await stopping.wait()
-            log.info("Stopping")
-            notifier.stopping()
+        alerts = ApplianceAlerts(
+            LocalFiles(), options.directory, SystemClock(), socket.gethostname()
+        )
+        async with alerts.watching(stopping):
+            await _serve(options, stopping, alerts)
     log.info("Stopped")
     return stopping.status
+
+
+async def _serve(
+    options: ApplianceOptions, stopping: ShutdownEvent, alerts: ApplianceAlerts
+) -> None:
+    notifier = systemd_notifier()
+    files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    if not appliance_flags().allow_world_readable_secrets:
+        protect(secret_paths(files, options.directory))
+    guard = OriginCheck([socket.gethostname()])
+    console = Console(files, options.directory, clock, entropy, guard)
+    console.progress = WizardProgress(files, options.directory)
+    console.privileged = PrivilegedClient(options.caretaker)
+    # Left by an update that is now running or was never started.
+    console.staged_package.discard()
+    if console.account.is_claimed and console.progress.state is WizardState.UNCLAIMED:
+        await console.progress.advance(WizardEvent.CLAIMED)
+    try:
+        await console.account.apply_reset()  # now, so that the new code is published below
+    except OSError as error:
+        log.error("The console's password can't be reset: %s", error)
+    console.account.setup_code(options.card and setup_code_from_card(files, options.card))
+    code_files = [
+        *options.code_files,
+        *([f"{options.card}/{CARD_CODE}"] if options.card else []),
+    ]
+    async with contextlib.AsyncExitStack() as stop:
+        console_listeners = ConsoleListeners(console)
+        await _open_console(stop, console_listeners, options.console)
+        await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
+        appliance = Appliance(options, console_listeners, notifier, stopping.restart, alerts)
+        alerts.status = appliance.status
+        console.machine = appliance
+        stop.push_async_callback(appliance.stop)
+        stop.push_async_callback(appliance.restorer.stop)
+        stop.push_async_callback(appliance.jobs.stop)
+        await stop.enter_async_context(
+            advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
+        )
+        await stop.enter_async_context(
+            publishing_setup_notice(console, code_files, list(console_listeners.ports.values()))
+        )
+        await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
+        notifier.ready("Starting the node")
+        await appliance.jobs.start_requested()
+        await appliance.resume()
+        notify_launcher(appliance.failure)
+        notifier.started(appliance.failure)
+        await stop.enter_async_context(in_background(appliance.follow_disk()))
+        await stop.enter_async_context(in_background(appliance.update_mounts()))
+        await stopping.wait()
+        log.info("Stopping")
+        notifier.stopping()
 
 
 async def _open_console(
@@ -196,10 +210,11 @@ class Appliance:
         console_listeners: ConsoleListeners,
         notifier: SystemdNotifier,
         restart: Callable[[], None],
+        alerts: ApplianceAlerts,
     ) -> None:
         """`restart` shuts the process down with a status that makes systemd start it again."""
         self.failure, self.is_damaged = "", False
-        self.hostname = socket.gethostname()
+        self.hostname, self.alerts = socket.gethostname(), alerts
         self._options, self._console_listeners, self._notifier = (
             options,
             console_listeners,
@@ -231,6 +246,20 @@ class Appliance:
         if self._notifier.is_supervised:
             asyncio.get_running_loop().call_later(RESTART_SECONDS, self._restart)
         return self._notifier.is_supervised
+
+    def status(self) -> tuple[Phase, str]:
+        """Return the node's phase, and why it has failed. Any thread may call this."""
+        if self._running is not None:
+            return Phase.RUNNING, ""
+        if self.jobs.uses_files or self.restorer.progress is not None:
+            return Phase.MAINTENANCE, ""
+        if self._files.exists(self._config_path):
+            return Phase.FAILED if self.failure else Phase.STARTING, self.failure
+        progress = self._console_listeners.console.progress
+        was_set_up = progress is not None and progress.state is WizardState.DONE
+        if was_set_up and self.alerts.dispatcher.destinations.channels:
+            return Phase.FAILED, f"The configuration file {self._config_path} is missing."
+        return Phase.NOT_SET_UP, ""
 
     async def is_alive(self) -> None:
         """Return unless the node hangs. An appliance without a running node counts as alive."""
@@ -430,7 +459,12 @@ class Appliance:
                 await asyncio.to_thread(require_metadata, self._files, config)
                 stop.enter_context(locked(config.metadata_dir))
                 node = await stop.enter_async_context(
-                    serving(config, self._console_listeners, self._notifier)
+                    serving(
+                        config,
+                        self._console_listeners,
+                        self._notifier,
+                        alerts=self.alerts.dispatcher,
+                    )
                 )
             directories = (config.metadata_dir, *(each.path for each in config.data_dir))
             devices = {d: await asyncio.to_thread(self._files.device, d) for d in directories}

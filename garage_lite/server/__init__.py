@@ -5,6 +5,7 @@ listeners         opens and drains the admin, console, S3, website and K2V liste
 https             opens ports 443 and 80 for a node that has a domain
 host_names        gives the store and the other nodes this node's host names
 admin_context     builds the context of the admin operations
+alerts            connects the health check and its alerts to the node
 transfers         connects imports and mirrors to the node
 auto_update       connects the automatic updates to the node
 dynamic_dns       connects the dynamic DNS service to the node

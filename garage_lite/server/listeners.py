@@ -28,12 +28,14 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
+from garage_lite.server.alerts import add_alerts, monitoring
 from garage_lite.server.auto_update import add_auto_update
 from garage_lite.server.dynamic_dns import add_dynamic_dns
 from garage_lite.server.friends import add_friends
 from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.transfers import add_imports, lazy_mirrors
+from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.operations import BACKUPS
@@ -82,7 +84,11 @@ STATUS_REFRESH_SECONDS: Final = 10.0
 
 @contextlib.asynccontextmanager
 async def open_listeners(
-    node: Node, mesh: Mesh, notifier: SystemdNotifier, console_listeners: ConsoleListeners
+    node: Node,
+    mesh: Mesh,
+    notifier: SystemdNotifier,
+    console_listeners: ConsoleListeners,
+    alerts: Dispatcher | None = None,
 ) -> AsyncIterator[None]:
     """Start serving admin operations over RPC, the Admin API with the console, S3, websites and
     K2V.
@@ -104,17 +110,13 @@ async def open_listeners(
     admin.services.add(HTTPS, https)
     admin.services.add(MIRRORS, mirrors)
     add_node_admins(admin, console.account)
+    await add_alerts(node, admin, alerts)
     dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
         await stop.enter_async_context(in_background(deliver_events(admin)))
-        operations = operations_handler(
-            bound_operations(admin) | export_operations(admin) | {SOURCE_OPERATION: source}
-        )
-        node.cluster.endpoints.serve(JSON_API, operations)
-        node.cluster.endpoints.serve(HTTPS_PEER, partial(answer_peer, https))
-        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
+        _serve_peers(node, mesh, https, source, admin)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
         name, clock, entropy = node.key.node.hex()[:16], node.platform.clock, node.platform.entropy
         traced = tracing(config.admin.trace_sink, name, clock, entropy)
@@ -146,11 +148,29 @@ async def open_listeners(
         await stop.enter_async_context(imports)
         await stop.enter_async_context(dynamic_dns)
         await stop.enter_async_context(auto_update)
-        if admin.router_port is not None:
-            admin.router_port.start(partial(network.is_port_mapping_enabled, admin))
-            stop.push_async_callback(admin.router_port.stop)
-        await stop.enter_async_context(in_background(HealthMonitor(admin).run()))
+        _start_port_mapping(stop, admin)
+        await stop.enter_async_context(monitoring(admin, HealthMonitor(admin)))
         yield
+
+
+def _serve_peers(
+    node: Node,
+    mesh: Mesh,
+    https: Lazy[HttpsService],
+    backup_source: Callable[[Any], Awaitable[Any]],
+    admin: AdminContext,
+) -> None:
+    operations = bound_operations(admin) | export_operations(admin)
+    handler = operations_handler(operations | {SOURCE_OPERATION: backup_source})
+    node.cluster.endpoints.serve(JSON_API, handler)
+    node.cluster.endpoints.serve(HTTPS_PEER, partial(answer_peer, https))
+    node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
+
+
+def _start_port_mapping(stop: contextlib.AsyncExitStack, admin: AdminContext) -> None:
+    if admin.router_port is not None:
+        admin.router_port.start(partial(network.is_port_mapping_enabled, admin))
+        stop.push_async_callback(admin.router_port.stop)
 
 
 async def _open_client_listeners(

@@ -51,6 +51,7 @@ from garage_lite.server.volumes import (
     require_metadata,
     warn_of_file_systems,
 )
+from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -223,6 +224,7 @@ async def serving(
     notifier: SystemdNotifier,
     single_node: bool = False,
     prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
+    alerts: Dispatcher | None = None,
 ) -> AsyncIterator[Node]:
     """Run a node with all its listeners open. Use this only once per process.
 
@@ -260,7 +262,7 @@ async def serving(
             prepared(node),
             _monitored_clock(node, clocks),
             _bounded_heap(),
-            open_listeners(node, mesh, notifier, console_listeners),
+            open_listeners(node, mesh, notifier, console_listeners, alerts),
             discovery(mesh),
             notifier.watchdog(node.metadata.is_alive),
         ):

@@ -77,6 +77,14 @@ class ConditionKind(Enum):
     MIRROR_BEHIND = "mirror_behind"
     HTTPS_FAILED = "https_failed"
     DYNAMIC_DNS_FAILED = "dynamic_dns_failed"
+    WEBHOOK_FAILED = "webhook_failed"
+    MAIL_FAILED = "mail_failed"
+    HEARTBEAT_FAILED = "heartbeat_failed"
+    START_FAILED = "start_failed"
+    """This and the next three are outages that an appliance reports about its own node."""
+    START_SLOW = "start_slow"
+    NODE_CRASHING = "node_crashing"
+    NODE_STALLED = "node_stalled"
     UPDATE_AVAILABLE = "update_available"
     UPDATE_FAILED = "update_failed"
     NOTIFICATIONS_LATE = "notifications_late"
@@ -303,6 +311,8 @@ class Observations:
     mirrors_behind: tuple[tuple[str, str], ...] = ()
     """The name of each mirror that is behind, and the reason."""
     dynamic_dns_error: str | None = None
+    alert_failures: tuple[tuple[ConditionKind, str], ...] = ()
+    """The condition of each alert channel or heartbeat that fails, and the reason."""
     new_version: str | None = None
     update_error: str | None = None
     failed_version: str | None = None
@@ -423,6 +433,8 @@ def _local_conditions(
     if observed.dynamic_dns_error is not None:
         detail = {**name, "reason": observed.dynamic_dns_error}
         yield HealthCondition(ConditionKind.DYNAMIC_DNS_FAILED, me, detail)
+    for kind, reason in observed.alert_failures:
+        yield HealthCondition(kind, me, {**name, "reason": reason[:400]})
     yield from _update_conditions(observed, name)
     yield from _notification_conditions(observed, name)
     if observed.damaged_blocks:

@@ -180,6 +180,16 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("check_update")
         case ConditionKind.DYNAMIC_DNS_FAILED:
             yield RemedyAction("check_dynamic_dns")
+        case ConditionKind.WEBHOOK_FAILED:
+            yield RemedyAction("check_webhook")
+        case ConditionKind.MAIL_FAILED:
+            yield RemedyAction("check_mail")
+        case ConditionKind.HEARTBEAT_FAILED:
+            yield RemedyAction("check_heartbeat")
+        case ConditionKind.START_FAILED | ConditionKind.START_SLOW:
+            yield RemedyAction("check_box")
+        case ConditionKind.NODE_CRASHING | ConditionKind.NODE_STALLED:
+            yield RemedyAction("check_box")
         case ConditionKind.LIMIT_NEAR | ConditionKind.LIMIT_REACHED:
             yield RemedyAction("raise_limit")
             yield RemedyAction("see_buckets")

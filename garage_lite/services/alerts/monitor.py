@@ -1,28 +1,62 @@
-"""Checks the cluster's health periodically, records changes as events, and sends alerts. The
-same loop removes expired share links."""
+"""Checks the cluster's health periodically, records changes as events, and has alerts sent. The
+same loop removes expired share links.
+
+No alert waits for the metadata, whose disk may be the one that has failed. Work that needs it runs
+in a task of its own, which is awaited only briefly and is not started again until it has ended.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from typing import Any, Final
+from collections.abc import Callable, Coroutine
+from typing import Any, Final, Generic, TypeVar
 
 from garage_lite.core.errors import GarageLiteError, NodeError
-from garage_lite.core.health.conditions import conditions
+from garage_lite.core.health.conditions import Observations, conditions
 from garage_lite.core.health.events import HealthEvent, new_events, still_open, without_repeats
 from garage_lite.core.store.share_links import ShareLinks
-from garage_lite.core.tasks import wait_for_event
-from garage_lite.services.alerts.operations import CHANNELS, language, send
-from garage_lite.services.alerts.outbox import Outbox
-from garage_lite.services.alerts.webhook import MessageRejected, NotSent, PartlySent
+from garage_lite.core.tasks import cancel_and_wait, wait_for_event
+from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
+from garage_lite.services.alerts.operations import destinations
 from garage_lite.web.admin.handlers.event_log import EventLog
-from garage_lite.web.admin.handlers.event_messages import message_of
-from garage_lite.web.admin.handlers.health_probes import ALERTS, observe
-from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.handlers.health_probes import observe
+from garage_lite.web.admin.protocol.context import ALERT_FAILURES, AdminContext
 
 log = logging.getLogger(__name__)
 
+T = TypeVar("T")
+
 CHECK_INTERVAL_SECONDS: Final = 30.0
+OBSERVE_SECONDS: Final = 10.0
+WRITE_SECONDS: Final = 5.0
+
+
+class _SingleTask(Generic[T]):
+    """Work that may hang, and of which at most one task exists."""
+
+    def __init__(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:
+        self._work = work
+        self.task: asyncio.Task[T] | None = None
+
+    async def result(self, seconds: float) -> T | None:
+        """Return the result of a new task, or None if it, or an earlier one, does not end in time
+        or fails."""
+        if self.task is None or self.task.done():
+            self.task = asyncio.create_task(self._work())
+            self.task.add_done_callback(_log_failure)
+            await asyncio.wait([self.task], timeout=seconds)
+            if self.task.done() and self.task.exception() is None:
+                return self.task.result()
+        return None
+
+
+def _log_failure(task: asyncio.Task[Any]) -> None:
+    error = None if task.cancelled() else task.exception()
+    if isinstance(error, GarageLiteError):
+        log.warning("Can't check for problems: %s", error.message)
+    elif error is not None:
+        log.error("The check for problems failed", exc_info=error)
 
 
 class HealthMonitor:
@@ -34,21 +68,71 @@ class HealthMonitor:
         self._context = context
         self._interval_seconds = interval_seconds
         self._log = EventLog(context.settings, context.facts.node.hex())
-        self._outboxes = {channel: Outbox() for channel in CHANNELS}
+        self._dispatcher = context.services.find(DISPATCHER) or Dispatcher(context.clock)
+        context.services.add(DISPATCHER, self._dispatcher)
+        context.services.add(ALERT_FAILURES, self._dispatcher.failures)
+        self._observing: _SingleTask[Observations] = _SingleTask(lambda: observe(context))
+        self._recording = _SingleTask(self._record)
+        self._cleaning = _SingleTask(self._remove_expired_links)
 
     async def run(self) -> None:
         """Check until cancelled."""
         losses_changed = self._context.workers.losses.tracker.changed
-        while True:
-            await wait_for_event(losses_changed, self._interval_seconds)
-            losses_changed.clear()
-            try:
-                await self.check()
-                await self._remove_expired_links()
-            except GarageLiteError as error:
-                log.warning("Can't check for problems: %s", error.message)
-            except Exception:
-                log.exception("The check for problems failed")
+        try:
+            while True:
+                await wait_for_event(losses_changed, self._interval_seconds)
+                losses_changed.clear()
+                try:
+                    await self._detect()
+                except Exception:
+                    log.exception("The check for problems failed")
+                self._dispatcher.send_due()
+                await self._record_briefly()
+                await self._cleaning.result(0)
+        finally:
+            await cancel_and_wait(self._observing.task, self._recording.task, self._cleaning.task)
+
+    def wake(self) -> None:
+        """Begin the next check now."""
+        self._context.workers.losses.tracker.changed.set()
+
+    async def check(self) -> list[HealthEvent]:
+        """Run one check, wait for its alerts, and return the new events."""
+        new = await self._detect()
+        await asyncio.gather(self._dispatcher.deliver(), self._record_briefly())
+        return new
+
+    async def _detect(self) -> list[HealthEvent]:
+        """Find the new events and queue their alerts."""
+        context, dispatcher = self._context, self._dispatcher
+        dispatcher.configure(destinations(context))
+        seen = await self._observing.result(OBSERVE_SECONDS)
+        if seen is None:
+            return []
+        events = [*dispatcher.unrecorded(), *self._log.events()]
+        found = conditions(seen, set(still_open(events)))
+        new = new_events(found, events, context.clock.now_ms(), seen)
+        dispatcher.add(announce=without_repeats(new), record=new)
+        if new and dispatcher.destinations.channels:
+            # An event that is in the log causes no alert after a restart, so its alert is saved
+            # first.
+            await dispatcher.save()
+        return new
+
+    async def _record_briefly(self) -> None:
+        """Write the waiting events to the log, or go on trying in the background."""
+        if self._dispatcher.unrecorded():
+            await self._recording.result(WRITE_SECONDS)
+
+    async def _record(self) -> None:
+        events = self._dispatcher.unrecorded()
+        try:
+            await self._log.add(events)
+        except NodeError as error:
+            log.debug("events are written later: %s", error.message)
+            self._dispatcher.save_soon()
+        else:
+            self._dispatcher.recorded(events)
 
     async def _remove_expired_links(self) -> None:
         context = self._context
@@ -57,40 +141,3 @@ class HealthMonitor:
             await links.clean_up(context.layout.history.nodes(), context.clock.now_ms())
         except NodeError as error:
             log.debug("Expired share links will be removed later: %s", error.message)
-
-    async def check(self) -> list[HealthEvent]:
-        """Run one check and return the new events.
-
-        Events are recorded before alerts are sent, so the console shows them even if the node
-        crashes in between.
-        """
-        context = self._context
-        events = self._log.events()
-        seen = await observe(context)
-        found = conditions(seen, set(still_open(events)))
-        new = new_events(found, events, context.clock.now_ms(), seen)
-        announced = without_repeats(new)
-        for event in announced:
-            log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
-        await self._log.add(new)
-        stored = context.catalog.setting(ALERTS) or {}
-        for channel, outbox in self._outboxes.items():
-            outbox.update(stored.get(channel), announced, context.clock.now_ms())
-            await self._send_alerts(channel, stored.get(channel), outbox)
-        return new
-
-    async def _send_alerts(self, channel: str, settings: Any, outbox: Outbox) -> None:
-        """Send a channel's due alerts in order, until one fails."""
-        context = self._context
-        while (event := outbox.due(context.clock.monotonic_us() / 1e6)) is not None:
-            message = message_of(event, language(context), cluster_name(context))
-            try:
-                await send(channel, settings, message)
-            except PartlySent as error:
-                log.warning("An alert did not reach every recipient: %s", error.message)
-            except NotSent as error:
-                log.warning("An alert could not be sent: %s", error.message)
-                now_s = context.clock.monotonic_us() / 1e6
-                outbox.failed(now_s, is_permanent=isinstance(error, MessageRejected))
-                return
-            outbox.sent()

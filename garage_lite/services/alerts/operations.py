@@ -7,22 +7,30 @@ left to send an alert. The password and the webhook URL are never returned.
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import re
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import AWAY_SECONDS
-from garage_lite.services.alerts.webhook import Mail, NotSent, Webhook, post
-from garage_lite.web.admin.handlers.event_messages import AlertMessage, sample_message
-from garage_lite.web.admin.handlers.health_probes import ALERTS
+from garage_lite.core.health.events import still_open
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
+from garage_lite.services.alerts.dispatcher import DISPATCHER, FAILURE_KINDS
+from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent
+from garage_lite.web.admin.handlers.event_log import EventLog
+from garage_lite.web.admin.handlers.event_messages import sample_message
+from garage_lite.web.admin.handlers.health_probes import ALERTS, display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
-LANGUAGES: Final = ("en", "fr")
-CHANNELS: Final = ("webhook", "mail")
+log = logging.getLogger(__name__)
+
 RECEIVERS_MAX: Final = 10
 AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
 _SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
@@ -57,22 +65,49 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
         return {key: value for key, value in after.items() if value}
 
     await context.settings.change(ALERTS, changed)
+    if (dispatcher := context.services.find(DISPATCHER)) is not None:
+        dispatcher.configure(destinations(context))
+        await dispatcher.save()
     return _settings_json(context)
 
 
 @changes("SendTestAlert", body=Body.NONE, password=False, refresh=False)
 async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
-    message = sample_message(language(context), cluster_name(context), context.facts.hostname)
-    stored, results = context.catalog.setting(ALERTS) or {}, []
-    for channel in filter(stored.get, CHANNELS):
+    current, dispatcher = destinations(context), context.services.find(DISPATCHER)
+    message = sample_message(current.language, current.cluster, context.facts.hostname)
+
+    async def test(channel: str) -> dict[str, Any]:
         failure = None
         try:
-            await send(channel, stored[channel], message)
+            await current.send(channel, message)
         except NotSent as error:
-            failure = error.message
-        results.append({"by": channel, "error": failure})
-    return results
+            failure = error
+        if dispatcher is not None:
+            dispatcher.configure(destinations(context))
+            dispatcher.note_test(channel, failure)
+        if failure is None:
+            await _end_failures_of_peers(context, channel)
+        return {"by": channel, "error": None if failure is None else failure.message}
+
+    return list(await gather_or_cancel(map(test, current.channels)))
+
+
+async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
+    """Have the other nodes try a channel again, if one of them has reported that it fails."""
+    me, now_ms = context.facts.node.hex(), context.clock.now_ms()
+    active = [each.about for each in still_open(EventLog(context.settings, me).events()).values()]
+    if not any(each.kind is FAILURE_KINDS[channel] and each.node != me for each in active):
+        return
+
+    def changed(before: Any) -> Any:
+        return {**(before or {}), "tested": {**(before or {}).get("tested", {}), channel: now_ms}}
+
+    try:
+        async with asyncio.timeout(SEND_SECONDS):
+            await context.settings.change(ALERTS, changed)
+    except (NodeError, TimeoutError) as error:
+        log.warning("The other nodes were not told of the test alert: %r", error)
 
 
 def language(context: AdminContext) -> str:
@@ -80,14 +115,17 @@ def language(context: AdminContext) -> str:
     return found if found in LANGUAGES else "en"
 
 
-async def send(channel: str, settings: dict[str, Any], message: AlertMessage) -> None:
-    """Send a message on one channel, given that channel's stored settings. Raises NotSent."""
-    if channel == "webhook":
-        await post(Webhook(**settings), message)
-    else:
-        from garage_lite.services.alerts.mail import mail
-
-        await mail(Mail(**{**settings, "to": tuple(settings["to"])}), message)
+def destinations(context: AdminContext) -> Destinations:
+    """Return the current destinations. This needs no disk."""
+    stored, me = context.catalog.setting(ALERTS) or {}, context.facts.node
+    return Destinations(
+        {channel: stored[channel] for channel in CHANNELS if stored.get(channel)},
+        language(context),
+        cluster_name(context),
+        me.hex(),
+        display_name(context, me),
+        stored.get("tested", {}),
+    )
 
 
 def _settings_json(context: AdminContext) -> dict[str, Any]:

@@ -1,20 +1,12 @@
-"""The event logs. Each node stores its own log in a cluster setting, which all nodes can read.
-
-Events that cannot be written are kept in memory and written later. This happens when most nodes are
-down, which is exactly when there are events to record.
-"""
+"""The event logs. Each node stores its own log in a cluster setting, which all nodes can read."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from typing import Any, Final
 
-from garage_lite.core.errors import NodeError
 from garage_lite.core.health.events import HealthEvent, read_events, trim_log
 from garage_lite.core.store.settings import SharedSettings
-
-log = logging.getLogger(__name__)
 
 PREFIX: Final = "events:"
 
@@ -26,29 +18,18 @@ class EventLog:
         """`me` is this node's id in hex."""
         self._settings = settings
         self._name = PREFIX + me[:16]
-        self._waiting: list[HealthEvent] = []
 
     def events(self) -> list[HealthEvent]:
         """Return the events of all nodes, in no particular order."""
-        found = list(self._waiting)
-        for stored in self._settings.with_prefix(PREFIX).values():
-            found += read_events(stored)
-        return found
+        logs = self._settings.with_prefix(PREFIX).values()
+        return [event for stored in logs for event in read_events(stored)]
 
     async def add(self, events: Sequence[HealthEvent]) -> None:
-        """Record events. They are visible on this node on return, and on all nodes once a majority
-        is reachable."""
-        self._waiting = trim_log([*self._waiting, *events])
-        if not self._waiting:
-            return
-        written = list(self._waiting)
+        """Record the events that the log lacks. Raises NodeError, for example without a quorum."""
 
         def joined(stored: Any) -> list[Any]:
-            return [event.pack() for event in trim_log([*read_events(stored), *written])]
+            logged = read_events(stored)
+            new = [event for event in events if event not in logged]
+            return [event.pack() for event in trim_log([*logged, *new])]
 
-        try:
-            await self._settings.change(self._name, joined)
-        except NodeError as error:
-            log.debug("events are written later: %s", error.message)
-            return
-        self._waiting = [event for event in self._waiting if event not in written]
+        await self._settings.change(self._name, joined)

@@ -96,6 +96,7 @@ async def observe(context: AdminContext) -> Observations:
         https_errors=() if context.domain is None else context.domain.problems(),
         mirrors_behind=tuple(context.mirrors_behind()),
         dynamic_dns_error=context.dynamic_dns_problem(),
+        alert_failures=context.alert_failures(),
         new_version=context.updates.available() if context.updates else None,
         update_error=context.updates.problem() if context.updates else None,
         failed_version=context.updates.failed_version() if context.updates else None,

@@ -15,7 +15,7 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
-from garage_lite.core.health.conditions import BackupObservation
+from garage_lite.core.health.conditions import BackupObservation, ConditionKind
 from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import RouterPort
@@ -174,6 +174,8 @@ class UpdateHealth(Protocol):
 
 UPDATE_HEALTH: Final[ServiceKey[Lazy[UpdateHealth]]] = ServiceKey()
 DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
+ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
+"""Returns the condition and the reason of each failing way to reach the owner."""
 HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()
 """Returns whether `admin` can log in on this node or on a connected one."""
 
@@ -244,6 +246,10 @@ class AdminContext:
         if (service := self.services.find(DYNAMIC_DNS_HEALTH)) is None:
             return None
         return service.error if service.loaded is None else service.loaded.problem()
+
+    def alert_failures(self) -> tuple[tuple[ConditionKind, str], ...]:
+        failures = self.services.find(ALERT_FAILURES)
+        return () if failures is None else tuple(failures())
 
     @property
     def updates(self) -> UpdateHealth | None:

@@ -21,7 +21,7 @@ function topic({ kind, detail }) {
   return detail?.destination && ["backup_failed", "backup_overdue"].includes(kind) ? `${kind}_at` : kind;
 }
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings", "system"], check_clock: ["settings", "system"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings", "alerts"], save_cluster_key: ["settings"], import_cluster_key: ["settings", "security"], check_update: ["settings", "system"], check_dynamic_dns: ["settings", "network"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings", "system"], check_clock: ["settings", "system"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings", "alerts"], check_webhook: ["settings", "alerts"], check_mail: ["settings", "alerts"], check_heartbeat: ["settings", "alerts"], save_cluster_key: ["settings"], import_cluster_key: ["settings", "security"], check_update: ["settings", "system"], check_dynamic_dns: ["settings", "network"] };
 
 const routeOf = (name, node) => ["bring_back", "see_hurt_files"].includes(name) ? ["nodes", "missing", node] : ROUTES[name];
 

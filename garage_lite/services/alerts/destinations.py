@@ -1,0 +1,62 @@
+"""Where alerts go and how they are worded: all that is needed to send one without the metadata."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from garage_lite.services.alerts.webhook import Mail, Webhook, post
+from garage_lite.web.admin.handlers.event_messages import AlertMessage
+
+LANGUAGES: Final = ("en", "fr")
+CHANNELS: Final = ("webhook", "mail")
+
+
+@dataclass(frozen=True, slots=True)
+class Destinations:
+    channels: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
+    """The stored settings of each channel that is on."""
+    language: str = "en"
+    cluster: str = ""
+    """The cluster's display name."""
+    node: str = ""
+    """This node's id in hex."""
+    name: str = ""
+    """This node's display name."""
+    tested: dict[str, int] = field(default_factory=dict)
+    """When a test alert on another node last ended each channel's failure."""
+
+    @classmethod
+    def unpack(cls, packed: Any) -> Destinations:
+        """Decode the result of `dataclasses.asdict`. Anything else gives no destinations."""
+        match packed:
+            case {
+                "channels": dict(channels),
+                "language": str(language),
+                "cluster": str(cluster),
+                "node": str(node),
+                "name": str(name),
+                "tested": dict(tested),
+            } if language in LANGUAGES:
+                known = {each: channels[each] for each in CHANNELS if each in channels}
+                return cls(known, language, cluster, node, name, tested)
+        return cls()
+
+    def revision(self, channel: str) -> str:
+        """Return a digest of a channel's settings, or "" if it is off."""
+        if channel not in self.channels:
+            return ""
+        text = json.dumps([self.channels[channel], self.tested.get(channel)], sort_keys=True)
+        return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+    async def send(self, channel: str, message: AlertMessage) -> None:
+        """Send a message on a channel that is on. Raises NotSent."""
+        settings = self.channels[channel]
+        if channel == "webhook":
+            await post(Webhook(**settings), message)
+        else:
+            from garage_lite.services.alerts.mail import mail
+
+            await mail(Mail(**{**settings, "to": tuple(settings["to"])}), message)
