@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
@@ -45,9 +45,10 @@ from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.single_node import SingleNodeTables
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.block.context import BlockOptions
-from garage_lite.core.disk.block.directories import reclaim_directories
+from garage_lite.core.disk.block.directories import directories_in_use, reclaim_directories
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.high_water import is_snapshot
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -129,6 +130,8 @@ class Platform:
     update_final: asyncio.Event | None = None
     """If this version runs on trial, an event that is set once the old one cannot come back."""
     file_system_warnings: tuple[FileSystemWarning, ...] = ()
+    survey: DirectorySurvey = field(default_factory=DirectorySurvey)
+    """Remembers the data directories that have hung during this start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -514,7 +517,7 @@ async def _open_store(
     was_snapshot = is_snapshot(files, f"{directory}/{METALOG}", log_file_bytes)
     monitored = MonitoredFiles(disks, only=_metadata_disk(disks, directory))
     metadata = await _open_metadata(config, platform, monitored, log_file_bytes)
-    marks = HighWaterMarks(files, directory, config.data_dir, metadata)
+    marks = HighWaterMarks(files, directory, metadata)
     stop.push_async_callback(marks.stopped)
     stop.push_async_callback(metadata.close)
     replica = Replica(metadata)
@@ -522,7 +525,9 @@ async def _open_store(
     disks.load(state)
     stop.push_async_callback(disks.close)
     await stop.enter_async_context(in_background(disks.run()))
-    await marks.check(PackIndex(replica, platform.clock), state, was_snapshot=was_snapshot)
+    used = await directories_in_use(disks, config.data_dir, state, platform.survey)
+    index = PackIndex(replica, platform.clock)
+    await marks.check(index, state, used, platform.survey, was_snapshot=was_snapshot)
     return metadata, replica, state, marks
 
 
@@ -564,7 +569,7 @@ async def _start_losses(
 ) -> None:
     was_repaired = platform.files.exists(f"{config.metadata_dir}/{METALOG}/damaged")
     await losses.start(marks.older, marks.reached, was_repaired=was_repaired)
-    await stop.enter_async_context(marks.running(losses.record, blocks.counts))
+    await stop.enter_async_context(marks.running(losses.record, blocks.counts, blocks.directories))
 
 
 async def _open_metadata(
@@ -594,7 +599,8 @@ async def _open_blocks(
 ) -> PackedBlocks:
     node = layout.node.hex()
     if is_alone(layout.history, layout.node):
-        for path in reclaim_directories(platform.files, config.data_dir, state, node):
+        used = await directories_in_use(disks, config.data_dir, state, platform.survey)
+        for path in reclaim_directories(platform.files, used, state, node):
             log.warning("Taking over %s, which this node last used with other metadata.", path)
     options = BlockOptions(
         fsync=config.data_fsync,
@@ -605,7 +611,9 @@ async def _open_blocks(
     )
     index = PackIndex(replica, platform.clock)
     index.is_damaged = bool(metadata.status().damage)
-    return await PackedBlocks.open(disks, config.data_dir, state, index, platform.entropy, options)
+    return await PackedBlocks.open(
+        disks, config.data_dir, state, index, platform.entropy, options, survey=platform.survey
+    )
 
 
 def _connect_space(

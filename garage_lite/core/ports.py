@@ -130,6 +130,14 @@ class Files(Protocol):
         """Create the directory and its parents with mode 0700. It may already exist."""
         ...
 
+    def make_directory_beside(self, marker: str, relative: str) -> None:
+        """Like `make_directory`, for a path below the directory that holds the file `marker`.
+
+        Raises FileNotFoundError without that file. Nothing is created in the mount point of a file
+        system that is unmounted meanwhile.
+        """
+        ...
+
     def rename(self, source: str, target: str) -> None:
         """Rename atomically, replacing the target."""
         ...

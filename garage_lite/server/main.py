@@ -23,6 +23,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import stable_hosts
@@ -49,6 +50,7 @@ from garage_lite.server.volumes import (
     check_directories,
     has_metadata,
     require_metadata,
+    usable_directories,
     warn_of_file_systems,
 )
 from garage_lite.services.alerts.dispatcher import Dispatcher
@@ -233,8 +235,9 @@ async def serving(
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     settings, discovery = mesh_settings(config), _discovery(config)
-    await asyncio.to_thread(check_directories, files, config)
-    warnings = await asyncio.to_thread(warn_of_file_systems, files, config)
+    usable = await usable_directories(config, survey := DirectorySurvey())
+    await asyncio.to_thread(check_directories, files, usable)
+    warnings = await asyncio.to_thread(warn_of_file_systems, files, usable)
     is_new = not has_metadata(files, config)
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
     endpoints = Endpoints()
@@ -246,7 +249,9 @@ async def serving(
     )
     async with (
         watching_trial() as update_final,
-        running_node(config, key, replace(platform, update_final=update_final)) as node,
+        running_node(
+            config, key, replace(platform, update_final=update_final, survey=survey)
+        ) as node,
     ):
         if is_new:
             log.info(

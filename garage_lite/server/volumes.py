@@ -6,6 +6,8 @@ import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -14,6 +16,7 @@ from garage_lite.config.secret_files import OWN_SECRET_NAMES, make_private
 from garage_lite.core.block.markers import DataDirectory, marker_id, missing_metadata
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.disk.block.directories import read_marker
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.access import ANY_NAME, denied_paths
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.attributes import may_write
@@ -124,6 +127,25 @@ def _warn_of_access(config: Config) -> None:
         log.warning("Metadata snapshots will fail: %s", text)
 
 
+async def usable_directories(config: Config, survey: DirectorySurvey) -> Config:
+    """Return the configuration without the data directories that the checks below must skip.
+
+    Those are the ones that hang, and among several also those that can't be read. The block store
+    decides whether the node starts without them.
+    """
+
+    def is_usable(path: str) -> bool:
+        try:
+            check_directory(path)
+        except OSError:
+            return len(config.data_dir) == 1
+        can_sync_directory(path)  # Unlike a lookup, this is not answered from the cache.
+        return True
+
+    found = await survey.run((each.path for each in config.data_dir), is_usable)
+    return replace(config, data_dir=tuple(d for d in config.data_dir if found.get(d.path)))
+
+
 def check_directories(files: Files, config: Config) -> None:
     """Check that the node can use its files, and restore the modes of its secrets.
 
@@ -132,7 +154,15 @@ def check_directories(files: Files, config: Config) -> None:
     directories = [config.metadata_dir, *(each.path for each in config.data_dir)]
     for directory in directories:
         check_directory(directory)
-    require_access(config.metadata_dir, config.data_dir, to_write=True, all_blocks=False)
+    check = partial(require_access, config.metadata_dir, to_write=True, all_blocks=False)
+    try:
+        check(config.data_dir)
+    except DataDirError as error:
+        try:
+            check([replace(each, read_only=True) for each in config.data_dir])
+        except DataDirError:
+            raise error from None
+        log.warning("Some blocks can only be read: %s", error.message)
     _warn_of_access(config)
     if not config.allow_world_readable_secrets:
         protect([*secret_paths(files, config.metadata_dir), *_other_secret_paths(files, config)])

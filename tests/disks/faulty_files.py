@@ -11,9 +11,9 @@ from garage_lite.core.ports import OpenMode, VolumeState
 
 _WRITES = {
     "write_at", "sync", "truncate", "punch_hole", "create", "make_directory", "rename", "link",
-    "remove", "remove_directory", "sync_directory", "sync_file_system",
+    "remove", "remove_directory", "sync_directory", "sync_file_system", "make_directory_beside",
 }  # fmt: skip
-_GROWS = {"write_at", "create", "make_directory", "link"}
+_GROWS = {"write_at", "create", "make_directory", "make_directory_beside", "link"}
 _CACHED = {
     "exists", "free_bytes", "total_bytes", "volume", "device", "keeps_partial_extents", "size",
     "close", "read_cached", "uncache",

@@ -16,7 +16,7 @@ two steps is unambiguous.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -62,6 +62,8 @@ class PathState:
     exists: bool
     marker: str | None
     """Content of the marker file, or None if there is no such file."""
+    failure: str | None = None
+    """Why the path can't be read, as a message for the operator."""
 
 
 class IdentifiedDirectory(NamedTuple):
@@ -71,6 +73,8 @@ class IdentifiedDirectory(NamedTuple):
     id: bytes
     directory: DataDirectory
     new: bool
+    absence: str | None = None
+    """Why the directory was not found. It is then identified by its path alone."""
 
 
 REMOVED_DIRECTORIES_MAX: Final = 64
@@ -92,10 +96,13 @@ def remember(
 
 
 def any_removed(
-    decisions: Sequence[IdentifiedDirectory], before: Mapping[bytes, KnownDirectory]
+    decisions: Sequence[IdentifiedDirectory],
+    before: Mapping[bytes, KnownDirectory],
+    emptied: Collection[bytes] = (),
 ) -> bool:
-    """Return whether a directory of the last run was replaced or removed from the configuration."""
-    used = {id for id, entry in before.items() if entry.path and entry.created}
+    """Return whether a directory of the last run was replaced or removed from the configuration,
+    apart from those that were emptied first."""
+    used = {id for id, entry in before.items() if entry.path and entry.created} - set(emptied)
     return not used <= {decision.id for decision in decisions}
 
 
@@ -161,13 +168,22 @@ def marker_id(path: str, text: str) -> bytes:
     return id
 
 
+def readable_id(text: str | None) -> bytes | None:
+    """Return the id in a marker, or None where `marker_id` raises an error."""
+    try:
+        return marker_id("", text or "")
+    except DataDirError:
+        return None
+
+
 def identify_directories(
     wanted: Sequence[DataDirectory],
     found: Sequence[PathState],
     remembered: Mapping[bytes, KnownDirectory],
     new_id: Callable[[], bytes],
+    emptied: Collection[bytes] = (),
 ) -> list[IdentifiedDirectory]:
-    """Identify each configured path as a known or a new directory.
+    """Identify each configured path as a known, an absent or a new directory.
 
     Raises DataDirError, with a message for the operator, if a path is not clearly the expected
     directory.
@@ -175,15 +191,44 @@ def identify_directories(
     _check_wanted(wanted)
     decisions: list[IdentifiedDirectory] = []
     for directory, here in zip(wanted, found, strict=True):
-        id, new = _identity(directory, here, remembered, new_id)
-        duplicate = next((other for other in decisions if other.id == id), None)
+        decision = _absent(directory, here, remembered, emptied)
+        if decision is None:
+            id, new = _identity(directory, here, remembered, new_id)
+            decision = IdentifiedDirectory(id, directory, new)
+        duplicate = next((other for other in decisions if other.id == decision.id), None)
         if duplicate is not None:
+            if absence := duplicate.absence or decision.absence:  # it was moved to the other path
+                raise DataDirError(absence)
             raise DataDirError(
                 f"{duplicate.directory.path} and {directory.path} are the same directory (they "
                 "have the same marker); list each only once in data_dir"
             )
-        decisions.append(IdentifiedDirectory(id, directory, new))
+        decisions.append(decision)
     return decisions
+
+
+def _absent(
+    directory: DataDirectory,
+    here: PathState,
+    remembered: Mapping[bytes, KnownDirectory],
+    emptied: Collection[bytes],
+) -> IdentifiedDirectory | None:
+    """Return the directory that was last at a path, if the path shows no other one."""
+    path = directory.path
+    known = next((id for id, (at, made) in remembered.items() if at == path and made), None)
+    if known is None:
+        if here.failure is not None:
+            raise DataDirError(here.failure)
+        return None
+    is_unknown = bool((here.marker or "").strip()) and readable_id(here.marker) not in remembered
+    if here.marker is not None and not (known in emptied and is_unknown):
+        return None
+    absence = here.failure or (
+        f"the data of {path} was not found: its marker {path}/{MARKER_NAME} is missing. "
+        "Is its disk mounted? If the disk was replaced by an empty one, or only the "
+        "marker is lost, create an empty file of that name and start again"
+    )
+    return IdentifiedDirectory(known, directory, False, absence)
 
 
 def _check_wanted(wanted: Sequence[DataDirectory]) -> None:
@@ -231,12 +276,6 @@ def _identity(
     known = next((id for id, entry in remembered.items() if entry.path == path), None)
     was_made = known is not None and remembered[known].created
     if not (here.marker or "").strip():
-        if here.marker is None and known is not None and was_made:
-            raise DataDirError(
-                f"the data of {path} was not found: its marker {path}/{MARKER_NAME} is missing. "
-                "Is its disk mounted? If the disk was replaced by an empty one, or only the "
-                "marker is lost, create an empty file of that name and start again"
-            )
         if directory.read_only:
             raise DataDirError(
                 f"{path} is configured read_only but this node never wrote there "

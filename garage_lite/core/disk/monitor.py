@@ -87,6 +87,9 @@ class Disk:
         """Blocks, and returns whether the directory is the expected one and not a mount point."""
         self.probe_path: str | None = None
         """A file that may be written to test the disk, or None if the node must not write to it."""
+        self.is_closed = False
+        """Whether a data directory must not be used. It is closed when its disk goes missing or is
+        emptied, and `is_present` opens it."""
         self.reserve_bytes = 0
         self.error_count = 0
         """The I/O errors since the node started."""
@@ -146,6 +149,8 @@ class Disk:
         with self._lock:
             before = self._health
             after = self._health = advance(before, event, self._clock.now_ms(), reason)
+            if self.role is DiskRole.DATA and after.cause in (Cause.MISSING, Cause.EMPTIED):
+                self.is_closed |= after.cause is not before.cause
         if after == before:
             return
         if after.state is not before.state:
@@ -349,6 +354,10 @@ class Disks:
         if disk.id in self._stored:
             disk.restore(DiskHealth.unpack(self._stored[disk.id]))
 
+    def stored_state(self, id: str) -> DiskState:
+        """Return the last stored state of a disk, even if it is no longer configured."""
+        return (DiskHealth.unpack(self._stored[id]) if id in self._stored else DiskHealth()).state
+
     async def save(self) -> None:
         """Store the states durably, if they have changed. Raises DiskFull, StorageFailed."""
         if self._state is None:
@@ -405,8 +414,11 @@ class Disks:
             disk
             for disk in self._disks
             if disk.state is not DiskState.EMPTIED
-            and ({Cause.STALLED} if disk.role is DiskRole.BACKUP else _PASSING_CAUSES)
-            & disk.health.causes.keys()
+            and (
+                disk.is_closed
+                or ({Cause.STALLED} if disk.role is DiskRole.BACKUP else _PASSING_CAUSES)
+                & disk.health.causes.keys()
+            )
         ]
 
     async def _try_to_save(self) -> bool:

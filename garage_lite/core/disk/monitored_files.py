@@ -73,6 +73,10 @@ class MonitoredFiles:
     def make_directory(self, path: str) -> None:
         self.observe(self.disk_of(path), True, self._files.make_directory, path)
 
+    def make_directory_beside(self, marker: str, relative: str) -> None:
+        disk = self.disk_of(marker)
+        self.observe(disk, True, self._files.make_directory_beside, marker, relative)
+
     def rename(self, source: str, target: str) -> None:
         self.observe(self.disk_of(source), True, self._files.rename, source, target)
 

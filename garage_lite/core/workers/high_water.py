@@ -5,18 +5,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Final
 
-from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.block.markers import POSITION_NAME, DataDirectory
 from garage_lite.core.disk.block.context import BlockCounts
-from garage_lite.core.disk.block.directories import knows_directories
+from garage_lite.core.disk.block.directories import BlockDirectory, knows_directories
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.high_water import (
     Mark,
     Position,
     older_metadata,
     ran_last,
     reached,
+    read_mark,
     unknown_block_files,
     unknown_packs,
     write_mark,
@@ -26,7 +29,8 @@ from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.disk.pack.index import PackIndex
-from garage_lite.core.errors import DamagedRow, NodeError
+from garage_lite.core.errors import DamagedRow, DiskUnavailable, NodeError
+from garage_lite.core.health.disks import SLOW_SECONDS, STALL_SECONDS
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
 
@@ -38,26 +42,31 @@ POLL_SECONDS: Final = 1.0
 class HighWaterMarks:
     """The marks of a node. A data disk is written to only if blocks change, so it can sleep."""
 
-    def __init__(
-        self,
-        files: Files,
-        metadata_dir: str,
-        data_dirs: Sequence[DataDirectory],
-        store: MetadataStore,
-    ) -> None:
+    def __init__(self, files: Files, metadata_dir: str, store: MetadataStore) -> None:
         self.older: str | None = None
         """Why the metadata is out of date, if `check` has found that."""
         self.reached: Position | None = None
         """The position of the newer metadata, if the marks show it."""
         self._files = files
         self._metadata_dir = metadata_dir
-        self._data_dirs = [each.path for each in data_dirs if not each.read_only]
+        self._data_dirs: list[_DataMark] = []
         self._store = store
         self._is_writing = False
 
-    async def check(self, index: PackIndex, state: SmallState, *, was_snapshot: bool) -> None:
+    async def check(
+        self,
+        index: PackIndex,
+        state: SmallState,
+        data_dirs: Sequence[DataDirectory],
+        survey: DirectorySurvey,
+        *,
+        was_snapshot: bool,
+    ) -> None:
         """Set `older`. Call it before the data directories are opened, which indexes new packs."""
-        files, directories = self._files, self._data_dirs
+        files = self._files
+        # A disk that hangs does so here, where that is expected.
+        paths = (each.path for each in data_dirs if not each.read_only)
+        directories = list(await survey.run(paths, partial(read_mark, files)))
         position = self._store.position[0], self._store.opened_at
         is_new = not knows_directories(state)
         try:
@@ -83,8 +92,11 @@ class HighWaterMarks:
             )
 
     @asynccontextmanager
-    async def running(self, losses: LossRecord, blocks: BlockCounts) -> AsyncIterator[None]:
+    async def running(
+        self, losses: LossRecord, blocks: BlockCounts, directories: Sequence[BlockDirectory]
+    ) -> AsyncIterator[None]:
         """Maintain the marks. They keep showing older metadata until that loss is durable."""
+        self._data_dirs = [_DataMark(each) for each in directories if not each.read_only]
         await self._begin(losses)
         async with in_background(self._follow(losses, blocks)):
             yield
@@ -118,17 +130,44 @@ class HighWaterMarks:
 
     async def _write(
         self,
-        data_dirs: Sequence[str],
+        data_dirs: Sequence[_DataMark],
         *,
         create: bool = False,
         sync: bool = False,
         has_stopped: bool = False,
     ) -> None:
         mark = Mark(*self._store.position, has_stopped)
-
-        def write() -> None:
-            for directory in (self._metadata_dir, *data_dirs):
-                write_mark(self._files, directory, mark, create=create, sync=sync)
-
         if self._is_writing:
-            await asyncio.to_thread(write)
+            await asyncio.to_thread(
+                write_mark, self._files, self._metadata_dir, mark, create=create, sync=sync
+            )
+            await asyncio.gather(*(each.write(mark, sync=sync) for each in data_dirs))
+
+
+class _DataMark:
+    """The mark in one data directory. It is written on the threads of that disk."""
+
+    def __init__(self, directory: BlockDirectory) -> None:
+        self._directory = directory
+
+    async def write(self, mark: Mark, *, sync: bool) -> None:
+        """Skip a disk that is missing or emptied, or that does not respond."""
+        if not self._directory.is_available:
+            return
+        job = partial(self._write, mark, sync=sync)
+        writing = self._directory.disk.run(job)
+        is_patient = sync and not (mark.has_stopped and self._directory.disk.is_slow)
+        with suppress(TimeoutError, DiskUnavailable):
+            await asyncio.wait_for(writing, STALL_SECONDS if is_patient else SLOW_SECONDS)
+
+    def _write(self, mark: Mark, *, sync: bool) -> None:
+        directory, files = self._directory, self._directory.files
+        try:
+            if not directory.has_own_marker():
+                return
+            if not files.exists(f"{directory.path}/{POSITION_NAME}"):
+                directory.create_file(POSITION_NAME)
+        except OSError as error:
+            log.debug("%s has no mark: %s", directory.path, error)
+        else:
+            write_mark(files, directory.path, mark, create=False, sync=sync)

@@ -73,8 +73,7 @@ def test_an_empty_marker_takes_a_directory_over() -> None:
 @pytest.mark.parametrize(
     ("found", "known", "words"),
     [
-        (NOTHING, KNOWN, "Is its disk mounted"),
-        (PathState(False, None), KNOWN, "Is its disk mounted"),
+        (PathState(False, None, "/a can't be read"), {}, "can't be read"),
         (with_marker(C), KNOWN, "wrong disk is mounted at /a"),
         (with_marker(C), {}, "another Garage Lite node"),
         (with_marker(B), KNOWN, "the same directory"),
@@ -94,6 +93,12 @@ def test_anything_else_is_refused(
     with pytest.raises(DataDirError, match=words) as refused:
         decide(found, known)
     assert "/a" in refused.value.message
+
+
+@pytest.mark.parametrize("found", [NOTHING, PathState(False, None)])
+def test_a_known_directory_without_its_marker_is_absent(found: PathState) -> None:
+    id, _, is_new, absence = decide(found, KNOWN)
+    assert (id, is_new) == (A, False) and "Is its disk mounted" in absence
 
 
 def test_a_read_only_directory_must_be_known() -> None:

@@ -278,6 +278,11 @@ class SimFiles:
         entries = self.disk.directory(directory).entries
         return sorted(n + "/" if isinstance(e, Directory) else n for n, e in entries.items())
 
+    def make_directory_beside(self, marker: str, relative: str) -> None:
+        if not self.exists(marker):
+            raise FileNotFoundError(errno.ENOENT, "No such file or directory", marker)
+        self.make_directory(f"{marker.rpartition('/')[0]}/{relative}")
+
     def make_directory(self, path: str) -> None:
         self.call("make_directory", path)
         whole = ""

@@ -165,7 +165,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
         losses=LossTracker(
             record, disk.store, state, layout, sync.recovering, disk.clock, lambda: False
         ),
-        marks=HighWaterMarks(files, meta, directories, disk.store),
+        marks=HighWaterMarks(files, meta, disk.store),
         scrub=False,
         minute_of_day=lambda now_us: 0,
     )

@@ -4,7 +4,9 @@ context      the options, threads, counters and cache of the store (`core/disk/p
 blocking_io  reading, verifying and compressing a block, and choosing its directory
 writes       the interface for storing blocks together with their rows
 jobs         running blocking jobs, and translating their errors
-directories  opening the data directories
+directories  opening the data directories, also when a missing disk returns
+survey       examining them at startup, when some may hang
+guarded_files  the `Files` that keeps away from a missing or emptied disk
 space        the storage limit, and whether the node is short of space
 usage        the count of stored bytes for the storage limit
 locks        per-block locks, and leases for long reads

@@ -8,8 +8,11 @@ must leave free.
 
 from __future__ import annotations
 
+import asyncio
 import errno
-from collections.abc import Callable, Mapping, Sequence
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -28,24 +31,35 @@ from garage_lite.core.block.markers import (
     marker_id,
     marker_node,
     marker_text,
+    readable_id,
     remember,
     with_packs,
 )
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
 from garage_lite.core.block.space import SHORT_INODES, is_low
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.atomic import (
     make_directory_durably,
-    read_file,
     read_whole,
     replace_whole,
+    write_and_rename,
 )
 from garage_lite.core.disk.fs.foreign import own_names
-from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, STATES, Disk, Disks, SmallState
+from garage_lite.core.disk.monitor import (
+    DISK_MISSING,
+    NO_SPACE_ERRNOS,
+    STATES,
+    Disk,
+    Disks,
+    SmallState,
+)
 from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.errors import DataDirError, DiskUnavailable
-from garage_lite.core.health.disks import DiskRole
+from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
+
+log = logging.getLogger(__name__)
 
 TEMPORARY: Final = "tmp"
 RESERVE_BYTES_MAX: Final = GIB
@@ -56,62 +70,138 @@ BLOCKS_LOST: Final = "blocks/lost"
 for resync."""
 _MARKER_BYTES_MAX: Final = 4096
 _PROBE: Final = "probe"
+_OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
-_NOT_ALLOWED = {errno.EACCES, errno.EPERM, errno.EROFS}
+_NOT_ALLOWED = {errno.EACCES, errno.EPERM}
 
 
 class BlockDirectory:
-    """An open data directory. Its methods block and may be called from several threads."""
+    """A data directory. Its methods block and may be called from several threads."""
 
-    def __init__(self, disks: Disks, id: bytes, directory: DataDirectory, reserve: int) -> None:
-        files = MonitoredFiles(disks)
+    def __init__(
+        self, disks: Disks, id: bytes, directory: DataDirectory, reserve: int | None
+    ) -> None:
+        """The directory is closed until `disk.examine` has found it."""
         self.id = id
         self.disk: Disk = disks.add(DiskRole.DATA, directory.path, id.hex())
-        self.disk.is_present = partial(disks.files.exists, f"{directory.path}/{MARKER_NAME}")
-        self.disk.reserve_bytes = reserve
+        self.disk.is_present, self.disk.is_closed = self._is_present, True
         if not directory.read_only:
             self.disk.probe_path = f"{directory.path}/{TEMPORARY}/{_PROBE}"
         self.path = directory.path
         self.read_only = directory.read_only
         self.capacity = directory.capacity
-        self.reserve_bytes = reserve
-        self.keeps_partial_extents = files.keeps_partial_extents(directory.path)
+        self.reserve_bytes = reserve or 0
+        self.keeps_partial_extents = False
         self.failed: str | None = None
         """Reason why the directory accepts no more blocks until the node restarts, or None."""
-        self._files = files
+        self.openings = 0
+        """How often the directory has been opened. What is cached about it ends with each time."""
+        self._reserve = reserve
+        self._takes_packs = False
+        self._marker = f"{directory.path}/{MARKER_NAME}"
+        self.files = MonitoredFiles(disks)
+        self._unmonitored = disks.files
 
     @property
     def writable(self) -> bool:
-        return not self.read_only and self.failed is None
+        return not self.read_only and self.failed is None and not self.disk.is_closed
+
+    @property
+    def is_emptied(self) -> bool:
+        return self.disk.state is DiskState.EMPTIED
+
+    @property
+    def is_available(self) -> bool:
+        """Whether the directory is open and its disk responds. This makes no system call."""
+        return not self.disk.is_closed and not self.disk.is_stalled
 
     def mounted(self) -> bool:
-        """Return whether the marker file still exists. A disk can be unmounted while the node
-        runs."""
-        is_present = self._files.exists(f"{self.path}/{MARKER_NAME}")
-        self.disk.note_presence(is_present)
-        return is_present
+        """Return whether the directory is available and its marker file still exists. A disk can be
+        unmounted while the node runs."""
+        if self.is_available and not self.files.exists(self._marker):
+            self.disk.note_presence(False)
+        return self.is_available
+
+    def has_own_marker(self) -> bool:
+        """Like `mounted`, but also notice another disk at the path."""
+        if self.mounted():
+            with suppress(OSError):  # The disk has the error, and the blocks may be readable.
+                if readable_id(self._marker_text(self.files)) not in (self.id, None):
+                    self.disk.note(DiskEvent.VANISHED, _OTHER_DISK)
+        return self.is_available
 
     def check_mounted(self) -> None:
-        """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
-        if not self.mounted():
+        """Raise StorageFailed if the disk is missing or hangs, so that no block is reported
+        missing. An emptied directory has none."""
+        if not self.has_own_marker() and not self.is_emptied:
+            if self.disk.state is DiskState.NOT_RESPONDING:
+                raise self.disk.not_responding()
             raise DiskUnavailable(f"the data of {self.path} is missing; is its disk mounted?")
 
     def allow_packs(self) -> None:
-        """Raise the marker's format durably. Raises OSError or StorageFailed."""
-        self.check_mounted()
-        marker = read_whole(self._files, f"{self.path}/{MARKER_NAME}", _MARKER_BYTES_MAX) or b""
-        raised = with_packs(marker.decode("utf-8", "replace")).encode()
-        if raised != marker:
-            replace_whole(self._files, self.path, MARKER_NAME, raised)
+        """Raise the marker's format durably, now or when the disk returns. Raises OSError."""
+        self._takes_packs = True
+        if self.has_own_marker():
+            self._raise_format(self.files)
+        else:
+            self.disk.is_closed = True
+
+    def create_file(self, name: str) -> None:
+        """Create an empty file beside the marker. Raises OSError."""
+        _replace_beside_marker(self.files, self.path, name, b"")
+
+    def _raise_format(self, files: Files) -> None:
+        marker = self._marker_text(files) or ""
+        if with_packs(marker) != marker:
+            _replace_beside_marker(files, self.path, MARKER_NAME, with_packs(marker).encode())
+
+    def _marker_text(self, files: Files) -> str | None:
+        content = read_whole(files, self._marker, _MARKER_BYTES_MAX)
+        return None if content is None else content.decode("utf-8", "replace")
+
+    def _is_present(self) -> bool:
+        """Return whether the directory is there, and open it if it is closed."""
+        if not self.disk.is_closed:
+            return self._unmonitored.exists(self._marker)
+        try:
+            return self._open(self._unmonitored)
+        except OSError as error:
+            self.disk.note(DiskEvent.VANISHED, error.strerror or str(error))
+            self.disk.note_error(error, is_write=False)
+            return False
+
+    def _open(self, files: Files) -> bool:
+        text = self._marker_text(files)
+        if readable_id(text) != self.id:
+            self.disk.note(DiskEvent.VANISHED, DISK_MISSING if text is None else _OTHER_DISK)
+            return False
+        self.reserve_bytes = self.disk.reserve_bytes = _reserve(files, self.path, self._reserve)
+        self.keeps_partial_extents = files.keeps_partial_extents(self.path)
+        if not self.read_only:
+            self._try_writing(files)
+            if self._takes_packs:
+                self._raise_format(files)
+        self.openings += 1
+        self.disk.is_closed = self.is_emptied
+        return True
+
+    def _try_writing(self, files: Files) -> None:
+        """A directory that refuses writes is still opened, for its blocks to be read."""
+        try:
+            _clean(files, self.path)
+        except OSError as error:
+            if error.errno != errno.EROFS:
+                self.disk.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+            self.disk.note_error(error, is_write=True)
 
     def has_room(self, size: int) -> bool:
-        return self._files.free_bytes(self.path) >= self.reserve_bytes + size
+        return self.files.free_bytes(self.path) >= self.reserve_bytes + size
 
     def volume(self) -> VolumeState:
         """Raises OSError."""
-        return self._files.volume(self.path)
+        return self.files.volume(self.path)
 
     def has_inodes(self) -> bool:
         """Return whether a block's file and its two directories can be created. Raises OSError."""
@@ -120,8 +210,8 @@ class BlockDirectory:
 
     def is_low(self) -> bool:
         """Return whether the file system is short of bytes or inodes. Raises OSError."""
-        free, volume = self._files.free_bytes(self.path) - self.reserve_bytes, self.volume()
-        return is_low(free, self._files.total_bytes(self.path)) or is_low(
+        free, volume = self.files.free_bytes(self.path) - self.reserve_bytes, self.volume()
+        return is_low(free, self.files.total_bytes(self.path)) or is_low(
             volume.free_inodes, volume.total_inodes, SHORT_INODES
         )
 
@@ -133,40 +223,99 @@ async def open_directories(
     entropy: Entropy,
     node: str,
     reserve_bytes: int | None,
+    survey: DirectorySurvey | None = None,
 ) -> tuple[list[BlockDirectory], Placement]:
     """Open or create the configured directories. Raises DataDirError with a user-facing message.
+
+    A known directory that is absent, unreadable or hung stays closed until its disk is back. It is
+    an error if all of them are absent, which is as likely to be a mistake in the configuration.
 
     The decisions are made durable first, then the markers are written, and then the directories are
     recorded as created. After a crash between these steps, the next startup completes them.
     """
-    files = disks.files
+    files, survey = disks.files, survey or DirectorySurvey()
     wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
     before = decode_remembered(state.get(_REMEMBERED))
-    found = [_read_marker(files, directory) for directory in wanted]
-    decisions = identify_directories(wanted, found, before, lambda: entropy.token(ID_BYTES))
+    emptied = _emptied(disks, before)
+    found = await _find(files, wanted, survey)
+    new_id = partial(entropy.token, ID_BYTES)
+    decisions = identify_directories(wanted, found, before, new_id, emptied)
+    needed = [each for each in decisions if each.id not in emptied]
+    absent = [each.absence for each in needed if each.directory.path not in survey.hung]
+    if absent and all(absent) and len(absent) == len(needed):
+        raise DataDirError(str(absent[0]))
     now = remember(decisions, before)
-    if any_removed(decisions, before):
+    if any_removed(decisions, before, emptied):
         await state.set(BLOCKS_LOST, b"\x01")
     if now != before:
         await state.set(_REMEMBERED, encode_remembered(now))
-    for decision in decisions:
-        _prepare(files, decision, node)
+    for each in decisions:
+        if each.new:
+            _with_advice(each.directory.path, "written to", partial(_create, files, each, node))
     if mark_created(now) != now:
         await state.set(_REMEMBERED, encode_remembered(mark_created(now)))
-    placement = await _update_placement(decisions, state)
-    directories = [
-        BlockDirectory(disks, d.id, d.directory, _reserve(files, d.directory.path, reserve_bytes))
-        for d in decisions
-    ]
+    placement = await _update_placement(decisions, emptied, state)
+    directories = [BlockDirectory(disks, d.id, d.directory, reserve_bytes) for d in decisions]
+    await asyncio.gather(*(_open_at_start(each, survey) for each in directories))
+    for each in needed:
+        if each.absence is not None:
+            log.warning("The node starts without a data directory: %s", each.absence)
     return directories, placement
 
 
+def _emptied(disks: Disks, remembered: Iterable[bytes]) -> set[bytes]:
+    return {id for id in remembered if disks.stored_state(id.hex()) is DiskState.EMPTIED}
+
+
+async def _find(
+    files: Files, wanted: Sequence[DataDirectory], survey: DirectorySurvey
+) -> list[PathState]:
+    def look(path: str) -> PathState:
+        try:
+            return _read_marker(files, DataDirectory(path))
+        except DataDirError as error:
+            return PathState(False, None, error.message)
+
+    paths = [each.path for each in wanted]
+    found = await survey.run(paths, look)
+    return [
+        found.get(path) or PathState(False, None, f"the disk of {path} does not respond")
+        for path in paths
+    ]
+
+
+async def directories_in_use(
+    disks: Disks, wanted: Sequence[DataDirectory], state: SmallState, survey: DirectorySurvey
+) -> list[DataDirectory]:
+    """Return the configured directories that can be read and are not emptied."""
+    emptied = _emptied(disks, remembered := decode_remembered(state.get(_REMEMBERED)))
+    unneeded = {remembered[id].path for id in emptied}
+
+    def is_used(path: str, here: PathState) -> bool:
+        id = readable_id(here.marker)
+        if id in remembered:
+            return id not in emptied
+        return here.failure is None and path.rstrip("/") not in unneeded
+
+    found = await _find(disks.files, wanted, survey)
+    return [each for each, here in zip(wanted, found, strict=True) if is_used(each.path, here)]
+
+
+async def _open_at_start(directory: BlockDirectory, survey: DirectorySurvey) -> None:
+    disk, is_hung = directory.disk, directory.path in survey.hung
+    if directory.is_emptied:
+        return
+    await disk.examine(0 if is_hung else survey.seconds)
+    if disk.is_closed and (disk.operations or disk.state is not DiskState.MISSING):
+        disk.note(DiskEvent.STALLED)
+
+
 async def _update_placement(
-    decisions: Sequence[IdentifiedDirectory], state: SmallState
+    decisions: Sequence[IdentifiedDirectory], emptied: Collection[bytes], state: SmallState
 ) -> Placement:
     shares = [
-        DirectoryWeight(d.id, 0 if d.directory.read_only else d.directory.capacity or 1)
-        for d in decisions
+        DirectoryWeight(id, 0 if each.read_only or id in emptied else each.capacity or 1)
+        for id, each, *_ in decisions
     ]
     stored = state.get(_PLACEMENT)
     present = Placement.decode(stored) if stored is not None else None
@@ -253,47 +402,48 @@ def _reserve(files: Files, path: str, configured: int | None) -> int:
 def read_marker(files: Files, path: str) -> PathState:
     """Raises OSError."""
     marker = f"{path}/{MARKER_NAME}"
-    if not files.exists(path):
-        return PathState(False, None)
-    if not files.exists(marker):
-        return PathState(True, None)
-    return PathState(True, read_file(files, marker, _MARKER_BYTES_MAX).decode("utf-8", "replace"))
+    if (content := read_whole(files, marker, _MARKER_BYTES_MAX)) is None:
+        return PathState(files.exists(path), None)
+    return PathState(True, content.decode("utf-8", "replace"))
 
 
 def _read_marker(files: Files, directory: DataDirectory) -> PathState:
     return _with_advice(directory.path, "read", partial(read_marker, files, directory.path))
 
 
-def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
-    """Create the directory if it is new, check that it is writable, and remove leftover temporary
-    files."""
+def _create(files: Files, decision: IdentifiedDirectory, node: str) -> None:
     path = decision.directory.path
-    if decision.directory.read_only:
-        return
-
-    def prepare() -> None:
-        if decision.new:
-            make_directory_durably(files, path)
-            replace_whole(files, path, MARKER_NAME, marker_text(decision.id, node).encode())
-        temporary = f"{path}/{TEMPORARY}"
-        files.make_directory(temporary)
-        for name in unfinished_files(files, path):
-            files.remove(f"{temporary}/{name}")
-        _probe(files, f"{temporary}/{_PROBE}")
-
-    _with_advice(path, "written to", prepare)
+    make_directory_durably(files, path)
+    replace_whole(files, path, MARKER_NAME, marker_text(decision.id, node).encode())
+    _clean(files, path)
 
 
-def _probe(files: Files, path: str) -> None:
-    """Create and remove a test file. A full disk passes, since its blocks can still be read and
-    deleted."""
+def _clean(files: Files, path: str) -> None:
+    """Remove leftover temporary files, and test that the disk responds and can be written to.
+
+    A full disk passes, since its blocks can still be read and deleted.
+    """
+    temporary = f"{path}/{TEMPORARY}"
+    files.make_directory_beside(f"{path}/{MARKER_NAME}", TEMPORARY)
+    for name in unfinished_files(files, path):
+        files.remove(f"{temporary}/{name}")
     try:
-        files.open(path, OpenMode.CREATE).close()
+        with closing(files.open(f"{temporary}/{_PROBE}", OpenMode.CREATE)) as file:
+            file.sync()
     except OSError as error:
         if error.errno not in NO_SPACE_ERRNOS:
             raise
     else:
-        files.remove(path)
+        files.remove(f"{temporary}/{_PROBE}")
+
+
+def _replace_beside_marker(files: Files, path: str, name: str, content: bytes) -> None:
+    """Replace a file durably. It is written in a folder that an empty mount point does not have."""
+    temporary = f"{path}/{TEMPORARY}/{name}"
+    files.make_directory_beside(f"{path}/{MARKER_NAME}", TEMPORARY)
+    write_and_rename(files, temporary, content)
+    files.rename(temporary, f"{path}/{name}")
+    files.sync_directory(path)
 
 
 def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
@@ -302,11 +452,9 @@ def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
         return action()
     except OSError as error:
         if error.errno in _NOT_ALLOWED:
-            advice = (
-                "give the node's user that permission, or mark the directory read_only"
-                if operation == "written to"
-                else "give the node's user that permission"
-            )
+            advice = "give the node's user that permission"
+        elif error.errno == errno.EROFS:
+            advice = "mount its disk writable"
         elif error.errno == errno.ENOSPC:
             advice = "its disk is full; free some space"
         else:

@@ -88,7 +88,9 @@ class BlockCheck:
             found = [
                 PathState(True, "") if p in taken else self._read_marker(p) for p in self._paths
             ]
-            identify_directories(self._wanted, found, remembered, _distinct_ids())
+            for each in identify_directories(self._wanted, found, remembered, _distinct_ids()):
+                if each.absence is not None:
+                    raise DataDirError(each.absence)
         except DataDirError as error:
             self._findings.damage("data directory", ", ".join(self._paths), error.message)
 

@@ -87,7 +87,8 @@ class DiskJobs:
     def stalled(self) -> Disk | None:
         """The disk because of which no job is accepted, if any."""
         for disk in self._disks:
-            if Cause.STALLED in disk.health.causes:
+            # No call reaches a closed directory, so no job can hang on it.
+            if Cause.STALLED in disk.health.causes and not disk.is_closed:
                 return disk
         return next(iter(self._abandoned.values())) if self._abandoned else None
 

@@ -13,6 +13,7 @@ import os
 import stat
 from collections.abc import Sequence
 from functools import partial
+from itertools import accumulate
 from typing import Final
 
 from garage_lite.core import optional
@@ -242,6 +243,21 @@ class LocalFiles:
 
     def make_directory(self, path: str) -> None:
         os.makedirs(path, mode=0o700, exist_ok=True)
+
+    def make_directory_beside(self, marker: str, relative: str) -> None:
+        parent, name = os.path.split(marker)
+        descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            os.lstat(name, dir_fd=descriptor)
+            for path in accumulate(relative.split("/"), os.path.join):
+                try:
+                    os.mkdir(path, 0o700, dir_fd=descriptor)
+                except OSError as error:
+                    # For a directory that exists, some file systems report EROFS or EACCES first.
+                    if not os.path.isdir(f"{parent}/{path}"):
+                        raise OSError(error.errno, error.strerror, f"{parent}/{path}") from None
+        finally:
+            os.close(descriptor)
 
     def rename(self, source: str, target: str) -> None:
         os.rename(source, target)

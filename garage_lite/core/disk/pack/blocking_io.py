@@ -127,7 +127,9 @@ class PackIo:
         return packs
 
     def all_packs(self) -> set[bytes]:
-        return {pack for each in self.used_directories for pack in self.packs_in(each)}
+        """Return the packs in the directories that are available."""
+        available = (each for each in self.directories if each.is_available)
+        return {pack for each in available for pack in self.packs_in(each)}
 
     # --- reading
 

@@ -218,6 +218,11 @@ class PackCompaction:
         counts = Counter(self.small.values())
         return [pack for pack, place in self.small.items() if counts[place] >= SMALL_PACKS_MIN]
 
+    def forget_directories(self, directories: Sequence[BlockDirectory]) -> None:
+        """Start afresh with directories that have been opened again."""
+        self._workspaces |= {each: Workspace(self._io.files, each) for each in directories}
+        self._postponed.clear()
+
     async def restore_workspaces(self) -> None:
         for workspace in self._workspaces.values():
             if workspace.lacks_reserve:
@@ -233,6 +238,8 @@ class PackCompaction:
         `request` is the value of its PACK_GARBAGE row, which is removed if it has not changed.
         """
         if self._rescan.protects(pack) or pack in self._postponed:
+            return
+        if (place := self._io.directory_of(pack)).disk.is_closed and not place.is_emptied:
             return
         open_pack = self._packs.appender.open_packs.get(pack)
         live = _Live()

@@ -6,12 +6,15 @@ snapshot it is what was written or moved since, and with lost or damaged metadat
 
 Every block that is found is indexed, since only the references can say whether it is needed. The
 scrub later deletes those that are not.
+
+The same is done when a missing disk returns. Until then, no pack counts as missing.
 """
 
 from __future__ import annotations
 
+import errno
 import logging
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Container, Sequence
 from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple
@@ -19,6 +22,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.pack_format import FOLDER, PackRecord
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import allocated_bytes
+from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import RunJob
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.index import (
@@ -30,9 +34,9 @@ from garage_lite.core.disk.pack.index import (
     set_state,
 )
 from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.limits import MIB
-from garage_lite.core.ports import OpenMode
+from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.schema import Change
 
 log = logging.getLogger(__name__)
@@ -61,28 +65,49 @@ class PackRescan:
         self._run = run
         self._missing: list[bytes] = []
         self._resetting: list[bytes] = []
+        self._compared: dict[BlockDirectory, int] = {}
+        """The `openings` of each directory at the last comparison that included it."""
+
+    @property
+    def returned(self) -> list[BlockDirectory]:
+        """The directories that have become available, and whose packs `compare` has not seen."""
+        return [
+            each
+            for each in self._io.directories
+            if each.openings != self._compared.get(each) and each.is_available
+        ]
 
     def protects(self, pack: bytes) -> bool:
         """Return whether a pack may have needed records that are not in the index."""
-        return pack in self.waiting or pack in self.unreadable
+        return pack in self.waiting or pack in self.unreadable or bool(self.returned)
 
     @property
     def is_due(self) -> bool:
-        return bool(self.waiting or self._missing)
+        return bool(self.waiting or self._missing or self.returned)
 
-    async def compare(self) -> None:
-        """Find the packs to scan, and those that are missing. Call it once, before any write."""
-        self.waiting = dict.fromkeys(sorted(await self._run(self._io.all_packs)), 0)
+    async def compare(self, open_packs: Container[bytes] = ()) -> None:
+        """Find the packs to scan, and those that are missing, apart from `open_packs`."""
+        seen = {each: each.openings for each in self._io.directories if each.is_available}
+        packs = await self._run(self._io.all_packs)
+        found = {pack: 0 for pack in sorted(packs) if pack not in open_packs}
+        missing = []
         try:
             for pack, state in self._index.states():
-                if pack not in self.waiting:
-                    self._missing.append(pack)
+                if pack not in found:
+                    missing += [] if pack in open_packs else [pack]
                 elif state.sealed:
-                    del self.waiting[pack]
+                    del found[pack]
                 else:
-                    self.waiting[pack] = state.indexed
+                    found[pack] = state.indexed
         except DamagedRow:
             self._index.is_damaged = True
+        self.waiting = found | self.waiting
+        self.unreadable.difference_update(found)
+        self._compared |= seen
+        self._missing = [] if self._absent() else missing
+
+    def _absent(self) -> list[BlockDirectory]:
+        return [each for each in self._io.directories if not (each.is_available or each.is_emptied)]
 
     def scan_again(self, packs: Sequence[bytes]) -> None:
         """Scan whole packs, which must not be open, because the index may have lost rows."""
@@ -97,14 +122,25 @@ class PackRescan:
             del self._resetting[-ROWS_MAX:]
         while self.waiting:
             pack = next(iter(self.waiting))
-            async for scanned in self._scan(pack):
-                yield scanned
+            try:
+                async for scanned in self._scan(pack):
+                    yield scanned
+            except StorageFailed:
+                if not (absent := self._absent()):
+                    raise
+                for directory in absent:  # The pack is found again when they have returned.
+                    self._compared.pop(directory, None)
+                if await self._run(partial(self._is_reachable, pack)):
+                    raise
             del self.waiting[pack]
         while self._missing:
             now_us = self._index.clock.now_us()
             packs = self._missing[-ROWS_MAX:]
             await self._index.write([request_compaction(pack, now_us) for pack in packs])
             del self._missing[-ROWS_MAX:]
+
+    def _is_reachable(self, pack: bytes) -> bool:
+        return pack in self._io.all_packs()
 
     async def _scan(self, pack: bytes) -> AsyncIterator[int]:
         offset = good_end = self.waiting[pack]
@@ -152,6 +188,8 @@ class PackRescan:
 
     def _cut_tail(self, pack: bytes, end: int) -> int:
         size = self._io.size(pack) or 0
+        if not size:
+            self._check_mounted()
         if size <= end or self._io.directory_of(pack).read_only:
             return size
         try:
@@ -165,14 +203,10 @@ class PackRescan:
         records: list[PackRecord] = []
         end, is_unreadable = offset, False
         directory, files = self._io.directory_of(pack), self._io.files
-        directory.check_mounted()
         try:
             with closing(files.open(self._io.path_of(pack), OpenMode.READ)) as file:
                 if not directory.read_only:
-                    # After a kill, the pack may be only in the page cache.
-                    file.sync()
-                    files.sync_directory(f"{directory.path}/{FOLDER}")
-                    files.sync_directory(directory.path)
+                    self._sync(file, directory)
                     # After a failed sync, the cache has pages that no sync will write.
                     files.uncache(self._io.path_of(pack), offset)
                 for result, end, record in scan_pack(file, pack, offset):
@@ -183,7 +217,22 @@ class PackRescan:
                     if end - offset >= STEP_BYTES or len(records) >= ROWS_MAX:
                         return _Step(records, end, False, is_unreadable)
         except FileNotFoundError:
-            pass  # compaction removes its rows
+            self._check_mounted()  # otherwise compaction removes its rows
         except OSError:
+            directory.check_mounted()
             is_unreadable = True
         return _Step(records, end, True, is_unreadable)
+
+    def _sync(self, file: File, directory: BlockDirectory) -> None:
+        """After a kill, a pack may be only in the page cache."""
+        try:
+            file.sync()
+            self._io.files.sync_directory(f"{directory.path}/{FOLDER}")
+            self._io.files.sync_directory(directory.path)
+        except OSError as error:
+            if error.errno != errno.EROFS:
+                raise
+
+    def _check_mounted(self) -> None:
+        for directory in self._io.directories:
+            directory.check_mounted()

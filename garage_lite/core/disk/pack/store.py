@@ -31,11 +31,12 @@ from garage_lite.core.disk.block.context import (
 )
 from garage_lite.core.disk.block.directories import BlockDirectory, open_directories, save_placement
 from garage_lite.core.disk.block.files import SingleFiles
+from garage_lite.core.disk.block.guarded_files import GuardedFiles
 from garage_lite.core.disk.block.jobs import storage_error, timed
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.block.usage import FOLDERS
 from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks
 from garage_lite.core.disk.monitor import Disks, SmallState
-from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
@@ -50,7 +51,6 @@ from garage_lite.core.errors import (
     NodeError,
     StorageFailed,
 )
-from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy
@@ -128,6 +128,7 @@ class PackedBlocks:
         entropy: Entropy,
         options: BlockOptions | None = None,
         pool: Executor | None = None,
+        survey: DirectorySurvey | None = None,
     ) -> PackedBlocks:
         """Open or create the data directories, and index what the packs have beyond the index.
 
@@ -136,12 +137,9 @@ class PackedBlocks:
         """
         options = options or BlockOptions()
         opened, placement = await open_directories(
-            disks, directories, state, entropy, options.node, options.reserve_bytes
+            disks, directories, state, entropy, options.node, options.reserve_bytes, survey
         )
-        for directory in opened:
-            if not directory.disk.is_slow:  # it may have been stored as not responding
-                directory.disk.note(DiskEvent.RESPONDED)
-        files = MonitoredFiles(disks)
+        files = GuardedFiles(disks, opened)
         block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
         store = cls(disks, block_io, state, index, entropy, options, pool)
         await store.look_for_single_files()
@@ -177,6 +175,19 @@ class PackedBlocks:
     def needs_rescan(self) -> bool:
         """Whether the index may lack rows, so that no pack may be compacted."""
         return self.rescan.is_due or (self.index.is_damaged and not self._has_scanned_all)
+
+    async def use_returned_disks(self) -> None:
+        """Forget what is known about the directories that were opened again, and find their packs.
+
+        Raises StorageFailed, DiskFull.
+        """
+        if returned := self.rescan.returned:
+            packs = self._appender.open_packs
+            await self.compaction.retire([p for p in packs.values() if p.directory in returned])
+            self.compaction.forget_directories(returned)
+            self._has_scanned_all = False
+            await self.look_for_single_files()
+            await self.rescan.compare(packs)
 
     async def rescan_if_damaged(self) -> None:
         """Have all packs scanned, once per run, if the index may have lost rows."""
@@ -320,7 +331,7 @@ class PackedBlocks:
     @property
     def is_indexing(self) -> bool:
         """Whether `has` may deny a block that is on disk, because it has not been found yet."""
-        return bool(self.rescan.waiting)
+        return bool(self.rescan.waiting or self.rescan.returned)
 
     async def verify_if_hollow(self, blocks: Sequence[BlockHash]) -> None:
         """Verify the blocks whose records may have holes, and quarantine those that are corrupt.
@@ -345,10 +356,9 @@ class PackedBlocks:
     def _check_indexed(self) -> None:
         """Raise StorageFailed if a block that was not found may be in a pack after all."""
         if self.is_indexing:
-            raise StorageFailed(
-                "this node is still indexing "
-                f"{format_count(len(self.rescan.waiting), 'pack file')}; try again later"
-            )
+            count = len(self.rescan.waiting)
+            what = format_count(count, "pack file") if count else "a disk that has returned"
+            raise StorageFailed(f"this node is still indexing {what}; try again later")
 
     def stored_size(self, block: BlockHash) -> int | None:
         """Return the size of a copy of this block, or None. Raises StorageFailed."""
@@ -527,6 +537,7 @@ class PackedBlocks:
         """
         self._pack_io.usage.enabled = True
         for folder in range(FOLDERS):
+            await self.context.read(self._io.check_mounted)
             await self.context.read(partial(self._pack_io.recount, folder))
             yield
         async for _ in self.single_files.recount():
@@ -679,7 +690,7 @@ class PackedBlocks:
 
     def directory_spaces(self) -> list[DirectorySpace]:
         """Return the space on the disk of each data directory. Raises StorageFailed."""
-        files, paths = self._io.files, [directory.path for directory in self.directories]
+        files, paths = self._io.files, [each.path for each in self.directories if each.is_available]
         try:
             return [
                 DirectorySpace(

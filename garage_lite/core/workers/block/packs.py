@@ -89,6 +89,7 @@ class PackWorker:
     async def _steps(self) -> AsyncIterator[None]:
         """Make one pass. The error of one pack is raised after the others were tried."""
         blocks, compaction = self._blocks, self._blocks.compaction
+        await blocks.use_returned_disks()
         await blocks.rescan_if_damaged()
         async for _ in blocks.rescan.steps():
             yield

@@ -61,13 +61,15 @@ async def test_swapped_mounts_are_recognised(tmp_path: Path) -> None:
     assert await swapped.get(block) == b"x"
 
 
-@pytest.mark.parametrize("error", [errno.EACCES, errno.EROFS])
-async def test_a_directory_without_rights_is_refused(tmp_path: Path, error: int) -> None:
+@pytest.mark.parametrize(
+    ("error", "advice"), [(errno.EACCES, "permission"), (errno.EROFS, "mount")]
+)
+async def test_a_new_directory_must_be_writable(tmp_path: Path, error: int, advice: str) -> None:
     class Refusing(LocalFiles):
         def make_directory(self, path: str) -> None:
             raise OSError(error, "no")
 
-    with pytest.raises(DataDirError, match="can't be written to.*read_only"):
+    with pytest.raises(DataDirError, match=f"can't be written to .no.: .*{advice}"):
         await open_blocks(tmp_path, MemoryState(), Refusing())
 
 

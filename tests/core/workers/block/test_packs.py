@@ -143,6 +143,7 @@ def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):
             await finish(worker)
         assert node.disk.names("/data") == []
         mount(node)
+        await node.store.files.disks.examine()
         await finish(worker)
         assert not old & set(node.disk.paths())
         await check(node, contents)

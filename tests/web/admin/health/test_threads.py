@@ -28,6 +28,7 @@ __all__ = ["lone"]
 CORE: Final = "garage_lite.core."
 FOR_THREADS: Final = {
     "disk.block.directories",
+    "disk.block.guarded_files",
     "disk.fs.files",
     "disk.monitor",
     "disk.monitored_files",
@@ -36,6 +37,7 @@ FOR_THREADS: Final = {
     "executor",
     "heap",
     "optional",
+    "ports",
     "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",
