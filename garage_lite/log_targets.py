@@ -9,6 +9,7 @@ from typing import Final
 
 RELEASED: Final = {
     "appliance.card": "appliance",
+    "appliance.disk_watch": "appliance appliance.main",
     "appliance.main": "appliance",
     "appliance.mdns": "surroundings",
     "appliance.role": "appliance",

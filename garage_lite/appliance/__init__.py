@@ -6,6 +6,7 @@ uses `join` and `restore`.
     card              the setup code on the memory card
     data_locations    suggests and tests directories for the node's data
     settings          changes the node's addresses and data disks for the console
+    disk_watch        starts the node when its disk appears, and exits when that disk is gone
     alerts            alerts that the appliance sends by itself, also while its node does not run
     outages           decides when the node counts as out of service
     offline_jobs      repairs or moves the node's files before the node starts

@@ -25,6 +25,7 @@ from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
+from garage_lite.appliance.disk_watch import DiskWatch
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.offline_jobs import JobRunner
@@ -38,9 +39,8 @@ from garage_lite.config.joined import joined_path
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.config.secret_files import RPC_SECRET_BYTES, write_secret
-from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
-from garage_lite.core.disk.fs.causes import check_directory, explaining
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import (
@@ -52,11 +52,10 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
-from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
-from garage_lite.node import METALOG, Node
+from garage_lite.node import Node
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET, Refused
 from garage_lite.server.main import (
@@ -67,7 +66,7 @@ from garage_lite.server.main import (
 )
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
-from garage_lite.system import SystemClock, SystemEntropy, exit_now, systemd_notifier
+from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.console.auth.origin_check import OriginCheck
@@ -81,11 +80,8 @@ log = logging.getLogger(__name__)
 CONFIG_NAME: Final = "garage.toml"
 CONFIG_BYTES_MAX: Final = 64 * KIB
 CARD_CODE: Final = "garage-lite-setup.txt"
-DISK_CHECK_SECONDS: Final = 1.0
 RESTART_SECONDS: Final = 3.0
 """Time for the browser to load the page that announces a restart."""
-DISK_GONE_STATUS: Final = 74
-"""The exit status after the data disk was disconnected: EX_IOERR in sysexits.h."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +173,7 @@ async def _serve(
         await appliance.resume()
         notify_launcher(appliance.failure)
         notifier.started(appliance.failure)
-        await stop.enter_async_context(in_background(appliance.follow_disk()))
+        await stop.enter_async_context(in_background(appliance.disk_watch.run()))
         await stop.enter_async_context(in_background(appliance.update_mounts()))
         await stopping.wait()
         log.info("Stopping")
@@ -225,10 +221,7 @@ class Appliance:
         self._running: contextlib.AsyncExitStack | None = None
         self._node: Node | None = None
         self._lock = asyncio.Lock()
-        self._awaited_directory: str | None = None
-        """The directory whose missing disk keeps the node from starting."""
-        self._devices: dict[str, int] = {}
-        """The running node's directories, with the numbers of their file systems."""
+        self.disk_watch = DiskWatch(self._files, self.resume, may_exit=notifier.is_supervised)
         self._restart = restart
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
@@ -281,7 +274,7 @@ class Appliance:
         """
         origin_check = self._console_listeners.console.origin_check
         async with self._lock:
-            self._awaited_directory = None
+            self.disk_watch.stop_waiting()
             try:
                 await self.restorer.commit()
                 if self._running is not None or not self._files.exists(self._config_path):
@@ -293,13 +286,13 @@ class Appliance:
                 if self.jobs.uses_files:
                     return
                 with explaining():
-                    await asyncio.to_thread(self._check_disk)
+                    await self._require_disk()
                     config = load(self._config_path, appliance_flags())
                 origin_check.set_public_url(config.console.public_url)
                 try:
                     await self._start(config)
                 except DataDirError:
-                    self._awaited_directory = await asyncio.to_thread(self._unmarked, config)
+                    await self.disk_watch.await_absent([each.path for each in config.data_dir])
                     raise
             except (GarageLiteError, OSError) as error:
                 self.failure = error.message if isinstance(error, GarageLiteError) else str(error)
@@ -308,65 +301,17 @@ class Appliance:
             else:
                 self.failure = ""
 
-    def _check_disk(self) -> None:
-        """Raise DataDirError if the metadata directory is empty. That means that the disk is
-        missing, not that the node is new."""
-        text = read_whole(self._files, self._config_path, CONFIG_BYTES_MAX) or b""
+    async def _require_disk(self) -> None:
+        text = await asyncio.to_thread(read_whole, self._files, self._config_path, CONFIG_BYTES_MAX)
         try:
-            directory = typed_path(str(parse_config(text).get("metadata_dir", "")))
+            directory = typed_path(str(parse_config(text or b"").get("metadata_dir", "")))
         except ValueError:
             return  # `load` reports the syntax error
-        if not self._holds_node(directory):
-            self._awaited_directory = directory
-            check_directory(directory)
-            raise DataDirError(
-                f"{directory} is empty: its disk is not connected or not mounted."
-                " Connect it, then try again"
-            )
-
-    def _holds_node(self, directory: str) -> bool:
-        """Return whether a metadata or data directory has a node's files."""
-        names = (SECRET_NAME, METALOG, MARKER_NAME)
-        return any(self._files.exists(f"{directory}/{name}") for name in names)
-
-    def _unmarked(self, config: Config) -> str | None:
-        return next((d.path for d in config.data_dir if not self._holds_node(d.path)), None)
-
-    async def follow_disk(self) -> None:
-        """Keep calling `check_disk`, until cancelled."""
-        while True:
-            await asyncio.sleep(DISK_CHECK_SECONDS)
-            await self.check_disk()
-
-    async def check_disk(self) -> None:
-        """Start the node if its missing disk has appeared. Exit if the running node's disk is gone
-        and systemd will restart this process.
-
-        The node's open files stay broken when the disk returns. It exits without an orderly
-        shutdown, as in a power cut, so that it writes no outdated state to the remounted disk.
-        """
-        awaited = self._awaited_directory
-        if awaited is not None and await asyncio.to_thread(self._holds_node, awaited):
-            log.info("%s is available: starting the node", awaited)
-            await self.resume()
-        if not self._notifier.is_supervised:
-            return
-        for directory, device in self._devices.items():
-            if await asyncio.to_thread(self._is_gone, directory, device):
-                log.error("The disk of %s was disconnected: restarting to wait for it", directory)
-                exit_now(DISK_GONE_STATUS)
-
-    def _is_gone(self, directory: str, device: int) -> bool:
-        try:
-            return self._files.device(directory) != device
-        except OSError as error:
-            # The node's health checks report the errors of a disk that is still mounted.
-            return isinstance(error, FileNotFoundError)
+        await self.disk_watch.require_disk(directory)
 
     async def update_mounts(self) -> None:
         """Have the privileged service update the data disk's mount unit, if there is one."""
-        directory = self._awaited_directory or next(iter(self._devices), "")
-        if directory.startswith("/srv/disk-"):
+        if self.disk_watch.metadata_dir.startswith("/srv/disk-"):
             try:
                 await PrivilegedClient(self._options.caretaker).call("update_mounts")
             except Refused as refused:
@@ -374,7 +319,7 @@ class Appliance:
 
     async def abandon_node(self) -> None:
         async with self._lock:
-            self._awaited_directory = None
+            self.disk_watch.stop_waiting()
             if self._running is None and self._files.exists(self._config_path):
                 self._files.rename(self._config_path, f"{self._config_path}.old")
                 await asyncio.to_thread(self._files.sync_directory, self._options.directory)
@@ -466,19 +411,17 @@ class Appliance:
                         alerts=self.alerts.dispatcher,
                     )
                 )
-            directories = (config.metadata_dir, *(each.path for each in config.data_dir))
-            devices = {d: await asyncio.to_thread(self._files.device, d) for d in directories}
+            await self.disk_watch.watch(config.metadata_dir)
         except BaseException:
             await stop.aclose()
             raise
         self._running, self._node = stop, node
-        self._devices = devices
         self._notifier.started("")
         return node
 
     async def stop(self) -> None:
         running, self._running, self._node = self._running, None, None
-        self._devices = {}
+        self.disk_watch.forget()
         if running is not None:
             await running.aclose()
 

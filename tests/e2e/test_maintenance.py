@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 
-from garage_lite.appliance.main import DISK_GONE_STATUS
+from garage_lite.appliance.disk_watch import DISK_GONE_STATUS
 from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_COPY
 from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
