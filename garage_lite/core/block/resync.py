@@ -12,7 +12,8 @@ As a result, an earlier check is never lost to a later one. A later check is rep
 one, which restarts the deletion delay if the block turns out to be unreferenced.
 
 A LOST_BLOCK row tells the doctor that a queued block is not just late. It is removed with the
-entry, and means nothing while the block is present. Releases up to 0.2.0 ignore it.
+entry. If the block has a copy, that counts as unreadable after a restart until it has been read.
+Releases up to 0.2.0 ignore the row.
 
 The decision is a pure function of the queue entry, the block's state and the time. Retries back off
 as in Garage, from 60 s doubling up to 64 min.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -19,7 +20,7 @@ from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker, use_of
 from garage_lite.core.workers.block.packs import PackWorker
-from garage_lite.core.workers.block.presence import PresenceCheck
+from garage_lite.core.workers.block.presence import PresenceCheck, distrust_lost_blocks
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
@@ -81,6 +82,8 @@ class Workers:
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub, sync.store)
         self._presence: PresenceCheck | None = None
         store.files.context.on_corrupt = self._on_corrupt_block
+        distrust_lost_blocks(store)
+        sync.cluster.peers.on_connected(lambda *_: self.resync.retry_soon())
 
         def minute() -> int:
             return minute_of_day(store.clock.now_us())
@@ -225,6 +228,6 @@ class Workers:
         return self.sync.is_behind or self.resync.is_fetching
 
     async def _on_corrupt_block(self, block: BlockHash) -> None:
-        await self.store.queue_resync(block)
+        await self.store.write(resync_rows(block, self.store.clock.now_us()) + lost_rows(block))
         self.resync.notify()
         await self.scrub.count_damage()

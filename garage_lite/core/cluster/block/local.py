@@ -7,7 +7,7 @@ that state.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterator
 from dataclasses import dataclass
 
 from garage_lite.core.block.refcount import live_count, references
@@ -26,7 +26,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
 from garage_lite.core.ports import Clock
@@ -96,13 +96,29 @@ class BlockStore:
         stored = self.tables.latest().get(entry_key(block))
         return ResyncEntry.decode(stored) if stored is not None else None
 
+    def is_marked_lost(self, block: BlockHash) -> bool:
+        try:
+            return self.tables.latest().get(lost_key(block)) is not None
+        except DamagedRow:
+            return True
+
+    def marked_lost(self) -> Iterator[BlockHash]:
+        """Yield the blocks that are marked as lost. Raises StorageFailed."""
+        start = lost_key(BlockHash(b""))
+        for keys, _ in self.tables.durable().scan(start, after_prefix(start)):
+            yield from (BlockHash(key[len(start) :]) for key in keys)
+
     def dequeue_rows(self, block: BlockHash, due_us: int) -> list[Row]:
         """Return the rows that dequeue a block, and end its mark as lost if it has one."""
+        return dequeue_rows(block, due_us, is_lost=self.is_marked_lost(block))
+
+    async def is_readable(self, block: BlockHash) -> bool:
+        """Read a block's copy from the disk, and return whether it is good."""
         try:
-            is_lost = self.tables.latest().get(lost_key(block)) is not None
-        except DamagedRow:
-            is_lost = True
-        return dequeue_rows(block, due_us, is_lost=is_lost)
+            await self.files.get_stored(block)
+        except StorageFailed:  # the read has reported the fault
+            return False
+        return True
 
     def has_vanished(self, block: BlockHash) -> bool:
         """Return whether a needed block is neither present nor queued. Raises StorageFailed.

@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
-_UNREADABLE_MAX: Final = 10_000
+UNREADABLE_MAX: Final = 20_000
 _UNREADABLE: Final = "a block can't be read"
 READ_ATTEMPTS: Final = 8
 """Maximum number of corrupt copies of one block that a read encounters before it fails."""
@@ -195,7 +195,7 @@ class BlockContext:
         cause = error.__cause__
         if not isinstance(cause, OSError) or cause.errno not in DISK_ERRNOS:
             return
-        if block not in self.unreadable and len(self.unreadable) < _UNREADABLE_MAX:
+        if block not in self.unreadable and len(self.unreadable) < UNREADABLE_MAX:
             self.unreadable.add(block)
             log.error("the disk can't read block %s", block.hex())
             await self.report_corrupt(block)

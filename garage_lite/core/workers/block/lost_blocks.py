@@ -1,7 +1,7 @@
 """Records the blocks that no node can supply as a loss, with the names of their objects.
 
-The loss ends when the blocks are back or no longer needed. After the owner has accepted it, only
-further blocks are a new loss.
+The loss ends when each block has been read and verified, or is no longer needed. After the owner
+has accepted it, only further blocks are a new loss.
 """
 
 from __future__ import annotations
@@ -106,8 +106,11 @@ class LostBlocks:
         return frozenset(found)
 
     async def _forget_present(self, blocks: set[BlockHash]) -> None:
+        store = self._store
         for number, block in enumerate(sorted(blocks), 1):
-            if not is_missing(self._store, block):
+            if not is_missing(store, block) and (
+                not store.files.has(block) or await store.is_readable(block)
+            ):
                 blocks.discard(block)
             if not number % BATCH:
                 await asyncio.sleep(0)

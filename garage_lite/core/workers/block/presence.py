@@ -12,6 +12,7 @@ each record, because a block that was deleted with newer metadata has left a hol
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Iterator
 from contextlib import aclosing
 from itertools import islice
@@ -30,6 +31,8 @@ from garage_lite.core.block.resync import (
 )
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.context import UNREADABLE_MAX
+from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
@@ -37,13 +40,28 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import DONE, StepResult, WorkerProgress, WorkerState
 
+log = logging.getLogger(__name__)
+
 BATCH_BLOCKS: Final = 64
 """Each lookup may cause a disk seek, and a batch occupies one of the threads that read blocks."""
 TRANQUILITY: Final = 4
 SAMPLE_BLOCKS: Final = 64
 """Maximum number of failed entries, and of due entries, that one report examines."""
+ATTEMPTS_MIN: Final = 3
+"""After this many failed attempts, a block is reported even if not every peer has answered."""
 _SCAN_BATCHES_MAX: Final = 64
 """Bounds the scan for due entries, which may have to skip many deleted rows."""
+
+
+def distrust_lost_blocks(store: BlockStore) -> None:
+    """Count the blocks that an earlier run has marked as lost as unreadable, until they are read.
+
+    A bad sector leaves the index and the size of its pack as they were.
+    """
+    try:
+        store.files.context.unreadable.update(islice(store.marked_lost(), UNREADABLE_MAX // 2))
+    except DamagedRow as error:
+        log.warning("The lost blocks are found again by the next scrub: %s", error.message)
 
 
 class PresenceCheck:
@@ -74,6 +92,8 @@ class PresenceCheck:
         start_us = store.clock.monotonic_us()
         batch = await self._next_batch()
         if batch:
+            for block in filter(store.files.context.unreadable.__contains__, batch):
+                await store.is_readable(block)  # it may have been stored again
             if self.is_thorough:
                 await store.files.verify_if_hollow(batch)
             absent = [one for one in await store.files.absent(batch) if is_missing(store, one)]
@@ -120,7 +140,7 @@ class MissingBlocks(NamedTuple):
     """Blocks that this node should store and does not. Large numbers are estimates."""
 
     failed: int
-    """Those that an attempt to fetch did not bring."""
+    """Those that no peer has, or that several attempts to fetch did not bring."""
     waiting: int
     """Those that are about to be fetched. At most SAMPLE_BLOCKS are counted."""
 
@@ -143,8 +163,15 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
         if is_missing(store, block):
             missing.add(block)
         await asyncio.sleep(0)
-    estimate = -(-total * len(missing.intersection(failed)) // len(failed)) if failed else 0
-    return MissingBlocks(estimate, len(missing.intersection(due).difference(failed)))
+    refused = {block for block in missing.intersection(failed) if _is_given_up(queue, block)}
+    estimate = -(-total * len(refused) // len(failed)) if failed else 0
+    return MissingBlocks(estimate, min(len(missing - refused), SAMPLE_BLOCKS))
+
+
+def _is_given_up(queue: ResyncQueue, block: BlockHash) -> bool:
+    """Return whether the peers lack a block, or keep failing. One lost connection means neither."""
+    entry = queue.store.entry(block)
+    return block in queue.not_found or (entry is not None and entry.errors >= ATTEMPTS_MIN)
 
 
 def _failed_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:

@@ -112,7 +112,8 @@ class ResyncQueue:
         self.start_bulk_fetch: Callable[[BlockHash], None] | None = None
         """Starts a bulk fetch, given a missing block. The queue waits for `end_bulk_fetch`."""
         self._is_bulk_running = False
-        self._bulk_retry_us = 0
+        self._bulk_retry_us = self._retry_us = 0
+        self._is_retry_wanted = False
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
@@ -136,6 +137,32 @@ class ResyncQueue:
         """Wake the workers, because a block that is due now was queued."""
         self._wake.set()
 
+    def retry_soon(self) -> None:
+        """Have the failed blocks tried again without their backoff, because a peer is back."""
+        self._is_retry_wanted = True
+        if self.persistent_errors:
+            self.notify()
+
+    async def _retry_if_wanted(self) -> None:
+        """Requeue failed blocks, at most once a minute. Only lost ones keep their failures."""
+        store = self.store
+        if not self._is_retry_wanted or store.clock.monotonic_us() < self._retry_us:
+            return
+        self._is_retry_wanted = False
+        if not self.persistent_errors:
+            return
+        self._retry_us = store.clock.monotonic_us() + RETRY_FIRST_US
+        failed = await failed_entries(store)
+        for at in range(0, len(failed), AHEAD_BLOCKS):
+            rows: list[Row] = []
+            for block, entry in failed[at : at + AHEAD_BLOCKS]:
+                if block not in self._busy and store.entry(block) == entry:
+                    errors = entry.errors * store.is_marked_lost(block)
+                    again = entry._replace(due_us=store.clock.now_us(), errors=errors)
+                    rows += requeued_rows(block, entry.due_us, again)
+            if rows:
+                await store.write(rows)
+
     async def until_due(self) -> None:
         """Wait for `notify`, or for at most POLL_SECONDS."""
         if await wait_for_event(self._wake, POLL_SECONDS):
@@ -149,6 +176,7 @@ class ResyncQueue:
         seems to be missing may be in one of them.
         """
         await self._measure()
+        await self._retry_if_wanted()
         if self.store.files.is_indexing:
             return 0
         taken = await self._take()

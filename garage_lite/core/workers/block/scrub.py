@@ -36,6 +36,7 @@ from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
+from garage_lite.core.health.disks import UNAVAILABLE, DiskEvent, DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
 from garage_lite.core.tasks import wait_for_event
@@ -133,6 +134,8 @@ class ScrubWorker:
             return IDLE
         if self._is_metadata_due and self._metadata is not None:
             self._is_metadata_due = False
+            if due.pack is None and not due.directory:
+                self._tell_disks(DiskEvent.SCRUB_STARTED)
             await _scrub_metadata(self._metadata)
             return BUSY
         if self._last_probed is not None:
@@ -241,11 +244,18 @@ class ScrubWorker:
         self._last_probed = self._packs = None
         self._is_metadata_due = True
         await self._save(state.completed(*self._now_random()))
+        if not self._unreadable:
+            self._tell_disks(DiskEvent.SCRUB_FINISHED)
         log.info(
             "scrub ended: %d corrupted blocks found so far, %d could not be read",
             *(state.corruptions, self._unreadable),
         )
         return IDLE
+
+    def _tell_disks(self, event: DiskEvent) -> None:
+        for disk in self._store.files.disks:
+            if disk.role is not DiskRole.BACKUP and disk.state not in UNAVAILABLE:
+                disk.note(event)
 
     async def _probe_block(self, block: BlockHash) -> None:
         await asyncio.sleep(0)  # each lookup may cause a disk seek

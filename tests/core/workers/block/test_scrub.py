@@ -10,6 +10,7 @@ import pytest
 from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.block.scrub import DAY_US, ScrubPhase, ScrubState
 from garage_lite.core.errors import BlockCorrupt, NotAllowedHere, StorageFailed
+from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.core.workers.block.scrub import ScrubWorker
@@ -415,3 +416,20 @@ def test_packs_are_read_from_start_to_end(is_resumed: bool, monkeypatch) -> None
         assert progress == sorted(progress) and progress[0] < 20 and progress[-1] > 80
 
     run(scenario())
+
+
+def test_only_a_whole_run_without_errors_ends_a_disks_failing_state() -> None:
+    async def scenario() -> None:
+        node = await filled()
+        scrub, disk = scrub_of(node), node.store.files.directories[0].disk
+        await scrub.command("start")
+        await steps(scrub, 3)
+        disk.note(DiskEvent.READ_FAILED)
+        await steps(scrub)
+        assert disk.state is DiskState.FAILING
+        await scrub.command("start")
+        await steps(scrub)
+        assert disk.state is DiskState.WORKING
+        await node.close()
+
+    run(scenario(), 1)
