@@ -126,6 +126,8 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
                 f"Repair stopped early after {format_count(errors, 'error')}. Fix the cause and "
                 "run it again"
             )
+        elif worker.get("failed"):
+            outcome = f"Repair failed: {worker['lastError']['message']}"
         rows.append((short_id(node), outcome))
     print_table(rows)
     if failed:
@@ -161,7 +163,7 @@ async def worker_list(context: Context, api: Api) -> None:
         rows.append(
             (
                 str(worker["id"]),
-                _state(worker["state"]),
+                _state(worker),
                 worker["name"],
                 or_dash(worker.get("tranquility")),
                 or_dash(worker.get("progress")),
@@ -179,7 +181,7 @@ async def worker_info(context: Context, api: Api) -> None:
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"a task id must be a number, not {text!r}")
     worker = await api.on_node("GetWorkerInfo", {"id": int(text)}, node=context.values["node"])
-    state = _state(worker["state"])
+    state = _state(worker)
     if isinstance(worker["state"], dict):
         pause = worker["state"]["throttled"]["durationSecs"]
         state = f"Busy (throttled, paused for {pause:.3f}s)"
@@ -208,13 +210,16 @@ def _present(worker: dict[str, Any], *fields: tuple[str, str]) -> list[Row]:
     return [(title, str(worker[f])) for title, f in fields if worker.get(f) is not None]
 
 
-def _state(state: Any) -> str:
+def _state(worker: dict[str, Any]) -> str:
+    if worker.get("failed"):
+        return "Failed"
+    state = worker["state"]
     return "Busy*" if isinstance(state, dict) else _STATES.get(state, str(state))
 
 
 def _worker_order(worker: dict[str, Any]) -> tuple[int, int]:
     order = {"Busy": 0, "Busy*": 0, "Idle": 1}
-    return order.get(_state(worker["state"]), 2), worker["id"]
+    return order.get(_state(worker), 2), worker["id"]
 
 
 async def worker_get(context: Context, api: Api) -> None:

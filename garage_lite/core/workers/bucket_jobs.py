@@ -24,6 +24,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import RestoreWarning
+from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -231,6 +232,8 @@ class BucketJobs:
                 await self._files.remove(self._displaced.pop())
         await running.job.checkpoint()
         await running.run()
+        if failed := running.report.failed:
+            running.job.failure = f"{format_count(failed, 'object')} failed."
 
     async def _finish(self, ended: BucketJob, state: JobState, error: str | None) -> None:
         report = ended.report

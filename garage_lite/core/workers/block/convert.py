@@ -46,6 +46,7 @@ class ConversionWorker:
         self._pace = Tranquilizer()
         self._steps: AsyncIterator[None] | None = None
         self._converted = 0
+        self._failure: str | None = None
 
     async def work(self) -> StepResult:
         # A copy of the data directory could miss a block that moves.
@@ -58,6 +59,7 @@ class ConversionWorker:
             await anext(steps)
         except StopAsyncIteration:
             await finish_conversion(self._blocks)
+            await self._look_for_files_left()
             if self._converted:
                 log.info("Moved %d block files into packs.", self._converted)
             return DONE
@@ -65,6 +67,12 @@ class ConversionWorker:
         took_us = clock.monotonic_us() - begun_us
         rest_us = self._pace.rest_us(took_us, self._variables[SCRUB_TRANQUILITY])
         return StepResult(WorkerState.THROTTLED, rest_us)
+
+    async def _look_for_files_left(self) -> None:
+        for directory in self._blocks.directories:
+            async for copy in self._files_in(directory):
+                self._failure = f"{copy.path} and perhaps other files could not be converted."
+                return
 
     async def _convert_all(self) -> AsyncIterator[None]:
         for directory in self._blocks.directories:
@@ -88,7 +96,7 @@ class ConversionWorker:
                 found = await self._blocks.single_files.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("Not converted: %s", error.message)
-                leaf = error.leaf + 1
+                leaf, self._failure = error.leaf + 1, error.message
                 continue
             if found is None:
                 return
@@ -107,4 +115,5 @@ class ConversionWorker:
         lines = [f"{format_count(self._converted, 'block file')} moved into packs"]
         if not self._blocks.writes_packs:
             lines.append("waiting until the update is final")
-        return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
+        tranquility = self._variables[SCRUB_TRANQUILITY]
+        return WorkerProgress(tranquility=tranquility, freeform=lines, failure=self._failure)

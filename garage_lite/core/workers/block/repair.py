@@ -82,6 +82,7 @@ class BlockCountRepair:
         return WorkerProgress(
             progress=f"{'incomplete: ' * self._is_incomplete}{self.counted} ({self.queued})",
             freeform=("no counters to repair: blocks are counted from their references",),
+            failure="Not every block was checked." if self._is_incomplete else None,
         )
 
     async def _is_wrong(self, block: BlockHash) -> bool:

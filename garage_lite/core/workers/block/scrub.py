@@ -134,8 +134,6 @@ class ScrubWorker:
             return IDLE
         if self._is_metadata_due and self._metadata is not None:
             self._is_metadata_due = False
-            if due.pack is None and not due.directory:
-                self._tell_disks(DiskEvent.SCRUB_STARTED)
             await _scrub_metadata(self._metadata)
             return BUSY
         if self._last_probed is not None:
@@ -298,6 +296,8 @@ class ScrubWorker:
                 await self._store.queue_resync(block)
 
     async def _save(self, state: ScrubState) -> None:
+        if self.state.phase is ScrubPhase.WAITING and state.phase is ScrubPhase.RUNNING:
+            self._tell_disks(DiskEvent.SCRUB_STARTED)
         self.state = state
         self._is_saved = True
         self._checkpoint_us = self._store.clock.monotonic_us() + CHECKPOINT_US

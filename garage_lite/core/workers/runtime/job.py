@@ -54,6 +54,8 @@ class Job:
     """Whether `cancel` leaves it to the work to call `check_canceled`, as a thread must."""
     stays_listed: bool = False
     """Whether `worker list` still shows the job when it has ended."""
+    failure: str | None = field(default=None, init=False)
+    """What was left undone. The work sets it if it returns although some of its items failed."""
     task: asyncio.Task[None] | None = field(default=None, init=False)
     is_canceled: bool = field(default=False, init=False)
     _is_interrupted: bool = field(default=False, init=False)
@@ -116,6 +118,7 @@ class Job:
                 log.exception("%s failed", self.name)
                 kind = type(error).__name__
                 message = f"An internal error occurred ({kind}). See the node's log."
+        self.failure = "It was canceled." if state is JobState.CANCELED else message or self.failure
         await self._recording(self.finish(state, message))
 
     async def _follow(self) -> None:

@@ -114,7 +114,8 @@ class RepairWorker:
         lines = [f"{len(self._suspects)} waiting to be checked again"] if self._suspects else []
         if self._failure is not None:
             lines.append(f"The scan failed ({self._failure}). Fix the cause and repair again.")
-            return WorkerProgress(progress=f"incomplete: {scanned} ({fixed})", freeform=lines)
+            progress = f"incomplete: {scanned} ({fixed})"
+            return WorkerProgress(progress=progress, freeform=lines, failure=self._failure)
         return WorkerProgress(progress=f"{scanned} ({fixed})", freeform=lines)
 
     def _numbers(self) -> tuple[str, int, int]:

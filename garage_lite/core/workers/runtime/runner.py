@@ -38,6 +38,11 @@ class WorkerState(Enum):
     THROTTLED = "throttled"
     IDLE = "idle"
     DONE = "done"
+    FAILED = "failed"
+    """It has ended, and left some of its work undone. See `WorkerProgress.failure`."""
+
+
+ENDED: Final = frozenset({WorkerState.DONE, WorkerState.FAILED})
 
 
 class StepResult(NamedTuple):
@@ -62,6 +67,8 @@ class WorkerProgress:
     queue_length: int | None = None
     persistent_errors: int | None = None
     freeform: Sequence[str] = ()
+    failure: str | None = None
+    """What the worker has left undone. If it then ends, it is not shown as done."""
 
 
 _PAUSED: Final = WorkerProgress(freeform=("paused while metadata may be missing",))
@@ -115,7 +122,9 @@ class _Entry:
 
     def progress(self) -> WorkerProgress:
         if isinstance(self.worker, Job):
-            return WorkerProgress(progress=self.worker.progress() or None)
+            return WorkerProgress(
+                progress=self.worker.progress() or None, failure=self.worker.failure
+            )
         return _PAUSED if self.is_paused() else self.worker.progress()
 
 
@@ -156,7 +165,7 @@ class WorkerRunner:
 
     def _register(self, worker: Worker | Job) -> _Entry:
         self._added += 1
-        ended = [one for one in self._entries if one.state is WorkerState.DONE]
+        ended = [one for one in self._entries if one.state in ENDED]
         for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
             self._entries.remove(one)
         self._entries.append(_Entry(self._added, worker))
@@ -220,7 +229,7 @@ class WorkerRunner:
 
     async def _run_job(self, entry: _Entry, job: Job) -> None:
         await job.run()
-        entry.state = WorkerState.DONE
+        self._end(entry)
         if not job.stays_listed:
             self._entries.remove(entry)
 
@@ -235,7 +244,7 @@ class WorkerRunner:
             entry.state, entry.rest_us = step
             match step.state:
                 case WorkerState.DONE:
-                    return
+                    return self._end(entry)
                 case WorkerState.THROTTLED:
                     await self._sleep(step.rest_us / 1_000_000)
                 case WorkerState.IDLE:
@@ -243,6 +252,13 @@ class WorkerRunner:
                 case WorkerState.BUSY:
                     await asyncio.sleep(0)
         entry.state = WorkerState.DONE
+
+    def _end(self, entry: _Entry) -> None:
+        failure = entry.progress().failure
+        entry.state = WorkerState.DONE if failure is None else WorkerState.FAILED
+        if failure is not None:
+            entry.errors, entry.consecutive = entry.errors + 1, entry.consecutive + 1
+            entry.last_error, entry.last_error_us = failure, self._clock.now_us()
 
     async def _step(self, entry: _Entry, worker: Worker) -> StepResult:
         try:

@@ -11,7 +11,7 @@ from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
 from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
 from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect
-from garage_lite.core.workers.runtime.runner import Worker, WorkerState
+from garage_lite.core.workers.runtime.runner import ENDED, Worker
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN, SNAPSHOTS_KEPT, snapshot_name
 from garage_lite.core.workers.table.repair import (
     AliasRepair,
@@ -221,7 +221,7 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
 def _launch(context: AdminContext, worker: Worker, paused_while: Callable[[], bool] = bool) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.workers.runner.status():
-        if status.name == worker.name and status.state is not WorkerState.DONE:
+        if status.name == worker.name and status.state not in ENDED:
             raise bad_request(f"{worker.name} is already running.")
     context.workers.runner.add(worker, paused_while=paused_while)
 

@@ -34,7 +34,8 @@ async def get_worker(context: AdminContext, fields: AdminFields) -> Any:
 
 
 def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
-    state: Any = status.state.value
+    has_failed = status.state is WorkerState.FAILED
+    state: Any = "idle" if has_failed else status.state.value  # Garage's clients know no other
     if status.state is WorkerState.THROTTLED:
         state = {"throttled": {"durationSecs": status.rest_us / 1_000_000}}
     last_error = None
@@ -53,6 +54,7 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
         "queueLength": status.progress.queue_length,
         "persistentErrors": status.progress.persistent_errors,
         "freeform": list(status.progress.freeform),
+        **({"failed": True} if has_failed else {}),
     }
 
 

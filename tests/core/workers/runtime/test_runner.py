@@ -186,3 +186,24 @@ def test_those_that_ended_are_shown_for_a_while() -> None:
         await runner.stop()
 
     run(scenario())
+
+
+def test_a_worker_that_leaves_work_undone_is_not_shown_as_done() -> None:
+    class Partial:
+        name = "partial"
+
+        async def work(self) -> StepResult:
+            return DONE
+
+        def progress(self) -> WorkerProgress:
+            return WorkerProgress(failure="3 blocks were not moved")
+
+    async def scenario() -> None:
+        runner = WorkerRunner(SimClock(), lambda: True)
+        runner.add(Partial(), at_once=True)
+        await asyncio.sleep(1)
+        (status,) = runner.status()
+        assert (status.state, status.errors) == (WorkerState.FAILED, 1)
+        assert status.last_error == "3 blocks were not moved"
+
+    run(scenario(), 1)
