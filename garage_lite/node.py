@@ -237,9 +237,11 @@ async def running_node(
             metadata, tables, state, layout, cluster, recovering, blocks.throttle, clock, entropy
         )
         stop.push_async_callback(sync.stop)
-        yield await _start_services(
+        node = await _start_services(
             stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, marks
         )
+        stop.callback(block_files.context.begin_stopping)
+        yield node
 
 
 async def _start_services(

@@ -24,7 +24,7 @@ program.
         Unavailable         QuorumNotReached Undecided BucketClosing StaleLayout Recovering
                             DiskFull DiskNotResponding NodeStopping ClockInsane TooBusy
                             ClusterKeyUnavailable
-        StorageFailed       DamagedRow BlockMissing BlockCorrupt DiskUnavailable
+        StorageFailed       DamagedRow BlockMissing BlockCorrupt DiskUnavailable (DiskSlow)
         StartupError        ConfigError DataDirError
     InvariantBroken
 """
@@ -368,6 +368,10 @@ class BlockCorrupt(StorageFailed):
 
 class DiskUnavailable(Unavailable, StorageFailed):
     """A disk is missing or is not responding. Try again."""
+
+
+class DiskSlow(DiskUnavailable):
+    """A disk is slow, and the caller did not want to wait for it."""
 
 
 class StartupError(NodeError):

@@ -39,8 +39,8 @@ class ThreadPool(Executor):
     ) -> asyncio.Future[T]:
         """Queue a job. Must be called on the event loop, and always on the same loop.
 
-        Return an asyncio future, which `run_in_executor` passes through unchanged. A job that is
-        cancelled before it starts is skipped.
+        Return an asyncio future, which `run_in_executor` passes through unchanged. A job whose
+        future is cancelled or failed before it starts is skipped.
         """
         if self._closed:
             raise RuntimeError("the thread pool is shut down")
@@ -133,7 +133,7 @@ class _Results:
 def _work(jobs: SimpleQueue[Job | None], results: _Results) -> None:
     while (taken := jobs.get()) is not None:
         future, job, args = taken
-        if not future.cancelled():
+        if not future.done():
             try:
                 results.put(future, job(*args), None)
             except BaseException as error:

@@ -48,10 +48,18 @@ _LINUX_CLOCK_BOOTTIME: Final = 7
 _LINUX_FADV_DONTNEED: Final = 4
 _PUNCH_HOLE: Final = 0x02 | 0x01
 """FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE"""
+_OPENAT2: Final = 437
+"""The number of the system call, on all supported architectures."""
+_AT_FDCWD: Final = -100
+_RESOLVE_CACHED: Final = 0x20
+_OPEN_QUIETLY: Final = os.O_RDONLY | os.O_CLOEXEC | getattr(os, "O_NOATIME", 0)
+"""Updating the access time could wait for the file system's journal."""
+_CACHED_OPEN_HOW: Final = array.array("Q", [_OPEN_QUIETLY, 0, _RESOLVE_CACHED]).tobytes()
 _PR_SET_PDEATHSIG: Final = 1
 _NO_DESCRIPTOR: Final = 2**31 - 1
 _CTYPES_NAMES: Final = {
     "int": "c_int",
+    "long": "c_long",
     "int64_t": "c_int64",
     "unsigned long": "c_ulong",
     "char *": "c_char_p",
@@ -151,6 +159,36 @@ def trim_heap() -> None:
 
 
 # --- files
+
+
+def _open_cached(path: bytes) -> int:
+    call, get_errno = _c_function("syscall", "long", "long", "char *", "char *", "unsigned long")
+    descriptor = call(_OPENAT2, _AT_FDCWD, path, _CACHED_OPEN_HOW, len(_CACHED_OPEN_HOW))
+    if descriptor == -1:
+        number = get_errno()
+        raise OSError(number, os.strerror(number), os.fsdecode(path))
+    return descriptor
+
+
+@cache
+def can_open_if_cached() -> bool:
+    """Return whether openat2 takes RESOLVE_CACHED. It needs Linux 5.12, and systemd's
+    RestrictSUIDSGID forbids it."""
+    if not is_linux() or sys.platform == "android":  # its filter kills the process instead
+        return False
+    try:
+        os.close(_open_cached(b""))
+    except (AttributeError, OSError) as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
+def open_if_cached(path: str) -> int:
+    """Open a file for reading. With `can_open_if_cached`, raise BlockingIOError instead of waiting
+    for the disk, and otherwise wait."""
+    if can_open_if_cached():
+        return _open_cached(os.fsencode(path))
+    return os.open(path, _OPEN_QUIETLY)
 
 
 def read_if_cached(descriptor: int, offset: int, length: int) -> bytes | None:

@@ -43,6 +43,9 @@ class Entropy(Protocol):
 class OpenMode(Enum):
     READ = "read"
     """Open an existing file that will not be written again."""
+    CACHED = "cached"
+    """Like READ, but raise BlockingIOError if finding the file may need the disk. On a file system
+    that is not `VolumeState.is_local`, it may wait nevertheless."""
     CREATE = "create"
     """Create a file for reading and writing. Raises FileExistsError if it exists."""
     UPDATE = "update"
@@ -100,6 +103,8 @@ class VolumeState(NamedTuple):
     free_inodes: int = 0
     total_inodes: int = 0
     """0 for a file system without a fixed number of inodes."""
+    is_local: bool = True
+    """False if even a cached file is opened by another program or machine, as on FUSE or NFS."""
 
 
 class Files(Protocol):

@@ -98,6 +98,12 @@ class FaultyFiles:
     def open(self, path, mode):
         if (disk := self._disk_of(path)) is None:
             return self.files.open(path, mode)
+        if mode is OpenMode.CACHED:
+            if disk.is_gone:
+                raise _error(errno.ENOENT, path)
+            if disk.is_hung or disk.is_dead:
+                raise _error(errno.EAGAIN, path)
+            return _FaultyFile(self.files.open(path, mode), disk, path)
         call = {OpenMode.READ: "open", OpenMode.CREATE: "create"}.get(mode, "update")
         self._check(disk, call, path)
         return _FaultyFile(self.files.open(path, mode), disk, path)

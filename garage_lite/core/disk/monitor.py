@@ -12,12 +12,13 @@ import errno
 import logging
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from garage_lite.core import optional
 from garage_lite.core.codec import decode, encode
-from garage_lite.core.errors import DiskNotResponding, NodeError, StorageFailed
+from garage_lite.core.errors import DiskNotResponding, DiskUnavailable, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import (
     SLOW_SECONDS,
@@ -101,6 +102,7 @@ class Disk:
         self._lock = threading.Lock()
         self._thread = ThreadPool(1, "disk-check")
         self._calls = ThreadPool(_CALL_THREADS, "disk-call")
+        self._brief_call: Future[Any] | None = None
         self._examining: asyncio.Future[None] | None = None
         self._probe_at_us, self._probe_pause_s = 0, 0.0
 
@@ -222,6 +224,26 @@ class Disk:
     def seconds_until_stalled(self) -> float:
         """When a caller that waits for this disk should look at `is_stalled` again."""
         return max(0.01, STALL_SECONDS - self.oldest_operation_seconds)
+
+    def call_briefly(self, call: Callable[[], T]) -> T:
+        """Make a blocking call for code on the event loop that can't await it.
+
+        Raises DiskUnavailable if the disk is slow or becomes slow, so the loop waits only once.
+        """
+        outcome: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                outcome.set_result(call())
+            except Exception as error:
+                outcome.set_exception(error)
+
+        if (self._brief_call is None or self._brief_call.done()) and not self.is_slow:
+            self._brief_call = outcome
+            self._thread.submit(run)
+            if wait([outcome], SLOW_SECONDS).done:
+                return outcome.result()
+        raise DiskUnavailable(f"the disk of {self.path} is not responding")
 
     # --- examining it
 

@@ -51,6 +51,8 @@ class MonitoredFiles:
                 operations.pop(thread, None)
 
     def open(self, path: str, mode: OpenMode) -> File:
+        if mode is OpenMode.CACHED:
+            return self._files.open(path, mode)
         disk = self.disk_of(path)
         file = self.observe(disk, mode is not OpenMode.READ, self._files.open, path, mode)
         return file if disk is None else _MonitoredFile(self, disk, file)

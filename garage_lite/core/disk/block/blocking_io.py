@@ -27,8 +27,9 @@ from garage_lite.core.block.pack_format import STORED_BYTES_MAX, Location, pack_
 from garage_lite.core.block.placement import Placement
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.errors import BlockCorrupt, DiskFull, StorageFailed
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.ports import Buffer, Files, OpenMode
+from garage_lite.core.ports import Buffer, File, Files, OpenMode
 
 _QUICK_LEVEL_MAX: Final = 3
 _QUICK_BYTES_MAX: Final = 32 * 1024
@@ -90,11 +91,29 @@ class BlockIo:
         """Bytes read from files since startup. Threads update it without a lock, since a lost
         update affects only a statistic."""
 
-    def check_mounted(self) -> None:
-        """Raise StorageFailed if a directory's disk is unmounted, so that no block is reported
-        missing."""
-        for directory in self.directories.values():
-            directory.check_mounted()
+    @property
+    def used_directories(self) -> list[BlockDirectory]:
+        """The directories that have not been emptied."""
+        found = self.directories.values()
+        return [each for each in found if each.disk.state is not DiskState.EMPTIED]
+
+    def open_cached(self, directory: BlockDirectory, path: str) -> File:
+        """Open a file for reading, or raise BlockingIOError. This never blocks."""
+        disk = directory.disk
+        if disk.is_closed or not (disk.space.total and disk.space.volume.is_local):
+            raise BlockingIOError(errno.EAGAIN, "opening it may need the disk", path)
+        return self.files.open(path, OpenMode.CACHED)
+
+    def cached_size(self, directory: BlockDirectory, path: str) -> int | None:
+        """Return the size of a file, or None if it is missing. Raises like `open_cached`."""
+        try:
+            file = self.open_cached(directory, path)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        try:
+            return file.size()
+        finally:
+            file.close()
 
     # --- reading
 

@@ -53,6 +53,7 @@ class BlockOptions:
     node: str = "-"
     """Name of this node in marker files."""
     reads_max: int = 16
+    """Upper bound of the reader threads of each disk."""
     threads: int = 4
     """Number of reader threads of each disk. Half as many write to it, and half as many compress
     for all disks."""
@@ -119,10 +120,9 @@ class BlockContext:
             return self._owned[-1]
 
         def jobs(*directories: BlockDirectory) -> DiskJobs:
-            readers, writers = threads(options.threads, "block-read"), threads(half, "block-write")
-            return DiskJobs(
-                [each.disk for each in directories], readers, writers, options.reads_max
-            )
+            readers = threads(min(options.threads, options.reads_max), "block-read")
+            writers = threads(half, "block-write")
+            return DiskJobs([each.disk for each in directories], readers, writers)
 
         half = max(options.threads // 2, 1)
         self._computers = threads(half, "block-compute")
@@ -132,7 +132,6 @@ class BlockContext:
         first, *others = self._jobs.values()
         self._jobs[None] = jobs(*io.directories.values()) if others else first
         self.writers = self.writers_of(None)
-        self.reads = self._jobs[None].reads
         self.space = StorageSpace(
             state, options.node[:16], used_bytes, lambda: self.read(io.is_low)
         )
@@ -140,6 +139,7 @@ class BlockContext:
 
     async def close(self) -> None:
         """Wait for the jobs in flight, except on a disk that is not responding."""
+        self.begin_stopping()
         for jobs in dict.fromkeys(self._jobs.values()):
             for pool in (jobs.writers, jobs.readers):
                 if isinstance(pool, ThreadPool) and pool in self._owned:
@@ -172,16 +172,31 @@ class BlockContext:
         return await jobs.run(jobs.writers, job, what)
 
     async def read(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
-        """Run a job that reads a directory. Raises DiskUnavailable, StorageFailed."""
+        """Run a job on a disk's reader threads. Raises DiskUnavailable, StorageFailed."""
         jobs = self._jobs[directory]
         return await jobs.run(jobs.readers, job, _UNREADABLE)
 
-    async def read_blocks(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
-        """Like `read`, for a job that is timed and counts against the disk's `reads_max`."""
-        jobs = self._jobs[directory]
+    async def look(
+        self, job: Callable[[], T], directory: BlockDirectory, *, wait_if_slow: bool = True
+    ) -> T:
+        """Like `read`, for a job that changes nothing on the disk. See `DiskJobs.read`."""
+        return await self._jobs[directory].read(job, _UNREADABLE, wait_if_slow=wait_if_slow)
+
+    async def read_blocks(
+        self, job: Callable[[], T], directory: BlockDirectory, *, wait_if_slow: bool = True
+    ) -> T:
+        """Like `look`, and time the job."""
         with timed(self.read_times, "block read"):
-            async with jobs.reads:
-                return await jobs.run(jobs.readers, job, _UNREADABLE)
+            return await self._jobs[directory].read(job, _UNREADABLE, wait_if_slow=wait_if_slow)
+
+    def is_available(self, directory: BlockDirectory) -> bool:
+        """Return whether a directory's disk is neither missing nor hung, as far as is known."""
+        return directory.is_available and self._jobs[directory].stalled is None
+
+    def begin_stopping(self) -> None:
+        """Shorten the deadlines, so that a disk that hangs does not hold up the shutdown."""
+        for jobs in self._jobs.values():
+            jobs.is_stopping = True
 
     def cache_if_small(self, block: BlockHash, content: bytes) -> None:
         """Blocks are content-addressed, so a cached one is never stale."""

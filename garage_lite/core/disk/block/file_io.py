@@ -6,7 +6,7 @@ The rules of `blocking_io.py` for threads apply.
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import Final, NamedTuple, TypeVar
 
@@ -30,13 +30,12 @@ from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
 from garage_lite.core.disk.fs.foreign import is_foreign, remove_if_unused
 from garage_lite.core.errors import BlockMissing
+from garage_lite.core.health.disks import UNAVAILABLE
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
 
 T = TypeVar("T")
 
-_RECOUNT_LEAVES: Final = 16
-"""Leaves measured per job of a recount, so that it does not keep a thread from reads for long."""
 _HEX: Final = frozenset("0123456789abcdef")
 
 
@@ -111,39 +110,57 @@ class SingleFileIo:
 
     # --- lookup
 
-    def candidates(self, block: BlockHash) -> Iterator[BlockCopy]:
-        """Yield the possible locations of a block's files, most likely first."""
-        for id in self._io.placement.search_order(block, self._io.directories):
-            directory = self._io.directories[id]
-            yield BlockCopy(directory, BlockName(block))
-            yield BlockCopy(directory, BlockName(block, compressed=True))
+    def search_order(self, block: BlockHash) -> list[BlockDirectory]:
+        """Return the directories that may have a block's files, most likely first."""
+        used, io = self._io.used_directories, self._io
+        found = (io.directories[id] for id in io.placement.search_order(block, io.directories))
+        return [each for each in found if each in used]
+
+    def candidates(self, block: BlockHash, directory: BlockDirectory) -> list[BlockCopy]:
+        return [BlockCopy(directory, BlockName(block, compressed=each)) for each in (False, True)]
 
     def copies(self, block: BlockHash) -> list[BlockCopy]:
-        return [copy for copy in self.candidates(block) if self._files.exists(copy.path)]
+        """Return a block's files on the disks that are neither slow nor unavailable."""
+        return [
+            copy
+            for directory in self.search_order(block)
+            if not (directory.disk.is_slow or directory.disk.state in UNAVAILABLE)
+            for copy in self.candidates(block, directory)
+            if self._files.exists(copy.path)
+        ]
+
+    def size_in(self, block: BlockHash, directory: BlockDirectory) -> int | None:
+        """Return the size of a block's file in a directory, or None if it has none."""
+        for copy in self.candidates(block, directory):
+            with suppress(FileNotFoundError, NotADirectoryError):
+                return self._files.file_size(copy.path)
+        return None
 
     def fetch(
-        self, block: BlockHash, read: Callable[[BlockCopy], T], skip: Sequence[BlockCopy] = ()
+        self,
+        block: BlockHash,
+        directory: BlockDirectory,
+        read: Callable[[BlockCopy], T],
+        skip: Sequence[BlockCopy] = (),
     ) -> T:
-        """Return the result of `read` for the first readable copy that is not in `skip`.
+        """Return the result of `read` for a directory's first readable copy that is not in `skip`.
 
-        The search runs twice, because one pass can miss a block that is being moved. Raises
-        CorruptCopy for the first corrupt copy, BlockMissing, StorageFailed (a directory is
-        unmounted), OSError.
+        The search runs twice, because one pass can miss a block that is being replaced. Raises
+        CorruptCopy for the first corrupt copy, BlockMissing, DiskUnavailable, OSError.
         """
         unreadable: OSError | None = None
-        for _ in range(2):
-            for copy in self.candidates(block):
-                if copy in skip:
-                    continue
-                try:
-                    return read(copy)
-                except FileNotFoundError:
-                    continue
-                except OSError as error:
-                    unreadable = error
+        for copy in 2 * self.candidates(block, directory):
+            if copy in skip:
+                continue
+            try:
+                return read(copy)
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                unreadable = error
         if unreadable is not None:
             raise unreadable
-        self._io.check_mounted()
+        directory.check_mounted()
         raise BlockMissing(f"block {block.hex()} is not on this node")
 
     # --- quarantining and removing
@@ -195,21 +212,17 @@ class SingleFileIo:
         changed = (folder_path if is_gone else leaf_path)(directory.path, leaf)
         return UnsyncedChange(directory, [changed] if self._io.fsync else [], leaf, is_removal=True)
 
-    def remove_all(self, block: BlockHash) -> list[UnsyncedChange]:
-        """Remove every file of a block, including quarantined ones, except in read-only
-        directories."""
-        self._io.check_mounted()
+    def remove_all(self, block: BlockHash, directory: BlockDirectory) -> list[UnsyncedChange]:
+        """Remove every file of a block in a directory, including quarantined ones."""
+        directory.check_mounted()
+        if not self._files.exists(folder_path(directory.path, leaf_of(block))):
+            return []
         names = [
             BlockName(block, compressed=is_compressed, corrupted=is_corrupted)
             for is_compressed in (False, True)
             for is_corrupted in (True, False)
         ]
-        return [
-            self.remove(*(BlockCopy(directory, name) for name in names))
-            for directory in self._io.directories.values()
-            if not directory.read_only
-            and self._files.exists(folder_path(directory.path, leaf_of(block)))
-        ]
+        return [self.remove(*(BlockCopy(directory, name) for name in names))]
 
     def remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
         """Remove a leaf directory if it is empty. The removal need not be durable."""
@@ -217,7 +230,7 @@ class SingleFileIo:
         def measure() -> int:
             return PAGE_BYTES * self._files.exists(leaf_path(directory.path, leaf))
 
-        with self.usage.changing(leaf, measure):
+        with self.usage.changing(directory, leaf, measure):
             if not self.leaves[directory].remove_if_empty(leaf) and remove_if_unused(
                 self._files, leaf_path(directory.path, leaf)
             ):
@@ -228,7 +241,7 @@ class SingleFileIo:
         only foreign entries keep from being removed."""
         return any(
             not self._has_only_foreign(folder_path(each.path, folder * LEAVES_PER_FOLDER))
-            for each in self._io.directories.values()
+            for each in self._io.used_directories
             for folder in folder_numbers(self._files, each.path)
         )
 
@@ -246,7 +259,7 @@ class SingleFileIo:
         """Remove the first-level folders that are empty. The removal need not be durable."""
         for folder in folder_numbers(self._files, directory.path):
             first = folder * LEAVES_PER_FOLDER
-            with self.usage.changing(first, lambda: 0):
+            with self.usage.changing(directory, first, lambda: 0):
                 if remove_if_unused(self._files, folder_path(directory.path, first)):
                     self.leaves[directory].invalidate(first)
 
@@ -291,7 +304,7 @@ class SingleFileIo:
                 return 0
             return PAGE_BYTES + sum(self._allocated(copy.path) for copy in copies)
 
-        return self.usage.changing(leaf, measure)
+        return self.usage.changing(copies[0].directory, leaf, measure)
 
     def _allocated(self, path: str) -> int:
         try:
@@ -299,29 +312,20 @@ class SingleFileIo:
         except FileNotFoundError:
             return 0
 
-    def begin_recount(self, folder: int) -> None:
-        """Start to recount a top-level folder in all directories. Raises StorageFailed, OSError."""
+    def leaves_in(self, folder: int, directory: BlockDirectory) -> list[int]:
+        """Return the leaves of a top-level folder. Raises DiskUnavailable, OSError."""
         first = folder * LEAVES_PER_FOLDER
-        paths = [folder_path(each.path, first) for each in self._io.directories.values()]
+        path = folder_path(directory.path, first)
+        directory.check_mounted()
+        found = folder_numbers(self._files, path) if self._files.exists(path) else []
+        return [first + last for last in found]
 
-        def leaves() -> Iterator[int]:
-            for path in filter(self._files.exists, paths):
-                yield from (first + last for last in folder_numbers(self._files, path))
-
-        self._io.check_mounted()
-        self.usage.begin_recount(folder, leaves)
-
-    def continue_recount(self) -> bool:
-        """Measure some more leaves, and return whether the folder is done. Raises OSError."""
-        return any(self.usage.continue_recount(self._leaf_bytes) for _ in range(_RECOUNT_LEAVES))
-
-    def _leaf_bytes(self, leaf: int) -> int:
-        paths = [leaf_path(each.path, leaf) for each in self._io.directories.values()]
-        return sum(
-            PAGE_BYTES
-            + sum(self._allocated(f"{path}/{n}") for n in self._files.names(path) if parse_name(n))
-            for path in filter(self._files.exists, paths)
-        )
+    def leaf_bytes(self, directory: BlockDirectory, leaf: int) -> int:
+        path = leaf_path(directory.path, leaf)
+        if not self._files.exists(path):
+            return 0
+        names = filter(parse_name, self._files.names(path))
+        return PAGE_BYTES + sum(self._allocated(f"{path}/{name}") for name in names)
 
 
 def folder_numbers(files: Files, path: str, least: int = 0) -> list[int]:

@@ -19,10 +19,17 @@ from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.context import READ_ATTEMPTS, BlockContext, FileCheckResult
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.file_io import SingleFileIo, UnsyncedChange
-from garage_lite.core.disk.block.jobs import storage_error
+from garage_lite.core.disk.block.jobs import DiskJobs, not_responding, storage_error
 from garage_lite.core.disk.block.locks import BlockLocks
 from garage_lite.core.disk.block.usage import FOLDERS
-from garage_lite.core.errors import BlockCorrupt, NodeError, StorageFailed
+from garage_lite.core.errors import (
+    BlockCorrupt,
+    BlockMissing,
+    DiskUnavailable,
+    NodeError,
+    StorageFailed,
+)
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
 
@@ -41,37 +48,83 @@ class SingleFiles:
         """Held while the files of a block are changed."""
         self.is_stored = is_stored
         self._context = context
-        self._syncs = DirectorySyncs(context.io.files, context.writers)
+        self.may_exist = True
+        """False once no data directory is known to have single files, and none are written."""
+        self._syncs = {
+            each: DirectorySyncs(context.io.files, context.writers_of(each), context.jobs_of(each))
+            for each in context.io.directories.values()
+        }
 
     def has(self, block: BlockHash) -> bool:
         """Return whether a file of this block exists and no read of it has failed."""
-        try:
-            return block not in self._context.unreadable and bool(self.io.copies(block))
-        except OSError as error:
-            raise storage_error(error, f"block {block.hex()} can't be looked up") from error
+        return block not in self._context.unreadable and self.stored_size(block) is not None
 
     def stored_size(self, block: BlockHash) -> int | None:
-        file_size = self._context.io.files.file_size
-        try:
-            return next((file_size(copy.path) for copy in self.io.copies(block)), None)
-        except OSError as error:
-            raise storage_error(error, f"block {block.hex()} can't be looked up") from error
+        """Raises DiskUnavailable if only a disk that is slow or unavailable may have the block."""
+        if not self.may_exist:
+            return None
+        unknown: list[BlockDirectory] = []
+        for directory in self.io.search_order(block):
+            try:
+                if not self._context.is_available(directory):
+                    unknown.append(directory)
+                elif (size := self._size_in(block, directory)) is not None:
+                    return size
+            except DiskUnavailable:
+                unknown.append(directory)
+            except OSError as error:
+                raise storage_error(error, f"block {block.hex()} can't be looked up") from error
+        if unknown and unknown[0].disk.is_closed:
+            unknown[0].check_mounted()  # this raises without a system call
+        if unknown:
+            raise not_responding(unknown[0].disk)
+        return None
 
-    async def read(self, block: BlockHash, read: Callable[[BlockCopy], T]) -> T:
+    def _size_in(self, block: BlockHash, directory: BlockDirectory) -> int | None:
+        """No index lists the files, so the event loop may have to wait a moment for the disk."""
+        try:
+            for copy in self.io.candidates(block, directory):
+                if (size := self._context.io.cached_size(directory, copy.path)) is not None:
+                    return size
+        except BlockingIOError:
+            return directory.disk.call_briefly(partial(self.io.size_in, block, directory))
+        return None
+
+    async def absent(self, blocks: Sequence[BlockHash], *, wait_if_slow: bool) -> list[BlockHash]:
+        """Return the blocks that have no file. Raises DiskUnavailable if a disk may have some."""
+
+        def look(directory: BlockDirectory, sought: Sequence[BlockHash]) -> list[BlockHash]:
+            found = [block for block in sought if self.io.size_in(block, directory) is None]
+            if found:
+                directory.check_mounted()
+            return found
+
+        left = list(blocks)
+        for directory in self._context.io.used_directories:
+            if left and (self.may_exist or not self._is_hung(directory)):
+                job = partial(look, directory, left)
+                left = await self._context.look(job, directory, wait_if_slow=wait_if_slow)
+        return left
+
+    def _is_hung(self, directory: BlockDirectory) -> bool:
+        jobs = self._context.jobs_of(directory)
+        return jobs.slow is not None or jobs.stalled is not None
+
+    async def read(
+        self, block: BlockHash, read: Callable[[BlockCopy], T], *, wait_if_slow: bool = True
+    ) -> T:
         """Return the result of `read` for the first good file, and quarantine the corrupt ones."""
         bad: list[BlockCopy] = []
         for _ in range(READ_ATTEMPTS):
             try:
-                content = await self._context.read_blocks(
-                    partial(self.io.fetch, block, read, tuple(bad))
-                )
+                content = await self._fetch(block, read, tuple(bad), wait_if_slow)
                 self._context.unreadable.discard(block)
                 return content
             except CorruptCopy as error:
                 if await self.quarantine(error.copy) or error.copy.directory.read_only:
                     bad.append(error.copy)
             except NodeError as error:
-                if bad:
+                if bad and not isinstance(error, DiskUnavailable):
                     raise BlockCorrupt(
                         f"block {block.hex()} was corrupt and has been quarantined"
                     ) from error
@@ -79,25 +132,60 @@ class SingleFiles:
                 raise
         raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
+    async def _fetch(
+        self,
+        block: BlockHash,
+        read: Callable[[BlockCopy], T],
+        skip: Sequence[BlockCopy],
+        wait_if_slow: bool,
+    ) -> T:
+        """Ask each disk on its own threads, slow ones last. Several disks are asked twice, because
+        one pass can miss a block that is being moved."""
+        order = sorted(self.io.search_order(block), key=self._is_hung)
+        order = [each for each in order if self.may_exist or not self._is_hung(each)]
+        failure: StorageFailed = BlockMissing(f"block {block.hex()} is not on this node")
+        try:
+            for directory in order * min(len(order), 2):
+                job = partial(self.io.fetch, block, directory, read, skip)
+                try:
+                    found = await self._context.read_blocks(
+                        job, directory, wait_if_slow=wait_if_slow
+                    )
+                except CorruptCopy:
+                    raise
+                except BlockMissing:
+                    continue
+                except StorageFailed as error:
+                    failure = error
+                else:
+                    self.may_exist = True
+                    return found
+            raise failure
+        finally:
+            del failure  # it would keep the callers and their blocks in a cycle
+
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every file of this block, except those in read-only directories."""
-        self._context.small_cache.drop(block)
+        context = self._context
+        context.small_cache.drop(block)
         async with self.locks.hold(block):
             present = self.is_stored(block)
-            done = await self._context.write(
-                partial(self.io.remove_all, block), f"block {block.hex()} was not deleted"
-            )
-            await self.sync_changes(done)
-        self._context.counts.deleted += present
+            for directory in context.io.used_directories:
+                is_ready = context.is_available(directory) and not self._is_hung(directory)
+                if not directory.read_only and (self.may_exist or is_ready):
+                    job = partial(self.io.remove_all, block, directory)
+                    what = f"block {block.hex()} was not deleted"
+                    await self.sync_changes(await context.write(job, what, directory))
+        context.counts.deleted += present
 
     async def recount(self) -> AsyncIterator[None]:
         """Measure all files again, yielding after each short step."""
-        self.io.usage.enabled = True
+        io, context = self.io, self._context
+        io.usage.enabled = True
         for folder in range(FOLDERS):
-            await self._context.read(partial(self.io.begin_recount, folder))
-            while not await self._context.read(self.io.continue_recount):
+            used, leaves = context.io.used_directories, partial(io.leaves_in, folder)
+            async for _ in io.usage.recount(folder, used, context.look, leaves, io.leaf_bytes):
                 yield
-            yield
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int
@@ -106,13 +194,17 @@ class SingleFiles:
 
         Return None after the last one. Raises UnreadableFolder, StorageFailed.
         """
-        return await self._context.read(partial(self.io.next_leaf, directory, leaf))
+        if directory.disk.state is DiskState.EMPTIED:
+            return None
+        found = await self._context.look(partial(self.io.next_leaf, directory, leaf), directory)
+        self.may_exist |= bool(found and found[1])
+        return found
 
     async def remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
         """Remove a leaf directory if it is empty and may be changed. Raises StorageFailed."""
         if directory.writable:
             job = partial(self.io.remove_empty_leaf, directory, leaf)
-            await self._context.write(job, "an empty directory was not removed")
+            await self._context.write(job, "an empty directory was not removed", directory)
 
     async def check(self, copy: BlockCopy) -> FileCheckResult:
         """Read and verify one file. Quarantine it if it is corrupt, or restore it if it is good
@@ -120,8 +212,7 @@ class SingleFiles:
         if copy.name.corrupted:
             return await self._check_quarantined(copy)
         try:
-            async with self._context.reads:
-                await self._context.read(partial(self._context.io.read, copy))
+            await self._context.look(partial(self._context.io.read, copy), copy.directory)
         except CorruptCopy:
             quarantined = await self.quarantine(copy)
             return (
@@ -143,10 +234,14 @@ class SingleFiles:
             return FileCheckResult.QUARANTINED
         async with self.locks.hold(block):
             if self.is_stored(block):
-                done = await self._context.write(partial(self.io.remove, copy), "not removed")
+                done = await self._context.write(
+                    partial(self.io.remove, copy), "not removed", copy.directory
+                )
                 await self.sync_changes([done])
                 return FileCheckResult.HEALED
-            restored = await self._context.write(partial(self.io.restore, copy), "not restored")
+            restored = await self._context.write(
+                partial(self.io.restore, copy), "not restored", copy.directory
+            )
         return FileCheckResult.HEALED if restored else FileCheckResult.QUARANTINED
 
     async def quarantine(self, copy: BlockCopy) -> bool:
@@ -155,7 +250,9 @@ class SingleFiles:
         self._context.small_cache.drop(copy.name.block)
         async with self.locks.hold(copy.name.block):
             quarantined = await self._context.write(
-                partial(self.io.quarantine, copy), f"{copy.path} could not be removed"
+                partial(self.io.quarantine, copy),
+                f"{copy.path} could not be removed",
+                copy.directory,
             )
         if quarantined:
             self._context.counts.corrupted += 1
@@ -184,12 +281,13 @@ class SingleFiles:
                     self.io.leaves[each.directory].mark_durable(each.leaf)
 
     async def _sync_change(self, change: UnsyncedChange) -> None:
+        syncs = self._syncs[change.directory]
         try:
-            await self._syncs.sync(change.paths)
+            await syncs.sync(change.paths)
         except FileNotFoundError:
             if not change.is_removal:
                 raise
-            await self._syncs.sync([folder_path(change.directory.path, change.leaf)])
+            await syncs.sync([folder_path(change.directory.path, change.leaf)])
 
 
 Failures = dict[str, OSError]
@@ -212,7 +310,9 @@ class DirectorySyncs:
     writers therefore costs about one journal commit at a time.
     """
 
-    def __init__(self, files: Files, pool: Executor) -> None:
+    def __init__(self, files: Files, pool: Executor, jobs: DiskJobs | None = None) -> None:
+        """With `jobs`, waiters get DiskUnavailable when its disk is not responding."""
+        self._jobs = jobs
         self._files = files
         self._pool = pool
         self._next: _Round | None = None
@@ -230,7 +330,10 @@ class DirectorySyncs:
         round.paths.update(wanted)
         if not self._running:
             self._start()
-        failures = await asyncio.shield(round.done)
+        if self._jobs is None:
+            failures = await asyncio.shield(round.done)
+        else:
+            failures = await self._jobs.wait(round.done, "a directory could not be synced")
         for path in wanted:
             if path in failures:
                 raise failures[path]

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
@@ -17,7 +18,7 @@ from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
-from garage_lite.core.errors import DiskFull, DiskUnavailable, NodeError, StorageFailed
+from garage_lite.core.errors import DiskFull, DiskSlow, DiskUnavailable, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import Cause, DiskEvent
 from garage_lite.core.metrics import Histogram
@@ -29,6 +30,7 @@ T = TypeVar("T")
 
 WATCH_SECONDS: Final = 0.5
 """How often the state of a disk is checked while a caller waits for it."""
+STOP_SECONDS: Final = 2.0
 
 
 class RunJob(Protocol):
@@ -65,18 +67,24 @@ def not_responding(disk: Disk) -> DiskUnavailable:
     return DiskUnavailable(f"the disk of {disk.path} is not responding")
 
 
+def _too_slow(disk: Disk) -> DiskSlow:
+    return DiskSlow(f"the disk of {disk.path} is slow")
+
+
 class DiskJobs:
     """The threads of one data disk, and the deadline of their jobs. Use it on the event loop.
 
     With several disks, it is for jobs that may touch any of them, and stops if one of them does.
     """
 
-    def __init__(
-        self, disks: Sequence[Disk], readers: Executor, writers: Executor, reads_max: int
-    ) -> None:
+    def __init__(self, disks: Sequence[Disk], readers: Executor, writers: Executor) -> None:
         self.readers, self.writers = readers, writers
-        self.reads = asyncio.Semaphore(reads_max)
-        """Bounds the blocks that are being read."""
+        self.slow_turns: dict[object, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """A lock for each memory budget, so that only one of its reads waits for a slow disk."""
+        self.is_stopping = False
+        """Whether the node is shutting down, and waits only `STOP_SECONDS` for an operation."""
+        self._reads: dict[asyncio.Future[Any], bool] = {}
+        """The reads that callers wait for, and whether they do so while the disk is slow."""
         self._disks = disks
         self._waiters: dict[asyncio.Future[None], asyncio.Future[Any]] = {}
         """The job that each caller waits for."""
@@ -90,7 +98,17 @@ class DiskJobs:
             # No call reaches a closed directory, so no job can hang on it.
             if Cause.STALLED in disk.health.causes and not disk.is_closed:
                 return disk
+            if self.is_stopping and disk.oldest_operation_seconds >= STOP_SECONDS:
+                return disk
         return next(iter(self._abandoned.values())) if self._abandoned else None
+
+    @property
+    def slow(self) -> Disk | None:
+        """The disk because of which a job would have to wait, if any."""
+        for disk in self._disks:
+            if disk.operations and disk.is_slow:
+                return disk
+        return None
 
     def check_responding(self) -> None:
         """Raise DiskUnavailable if no job is accepted. Call it before using a pool directly."""
@@ -101,6 +119,25 @@ class DiskJobs:
         """Run a blocking job in `readers` or `writers`. See `wait`."""
         self.check_responding()
         return await self.wait(asyncio.get_running_loop().run_in_executor(pool, job), what)
+
+    async def read(self, job: Callable[[], T], what: str, *, wait_if_slow: bool = True) -> T:
+        """Like `run`, for a job that changes nothing, so that a cancelled caller need not wait.
+
+        Without `wait_if_slow`, raise DiskSlow as soon as the disk is slow.
+        """
+        self.check_responding()
+        if not wait_if_slow and (disk := self.slow) is not None:
+            raise _too_slow(disk)
+        future = asyncio.get_running_loop().run_in_executor(self.readers, job)
+        self._reads[future] = wait_if_slow
+        self._start_watching()
+        try:
+            return await future
+        except OSError as error:
+            raise storage_error(error, what) from error
+        finally:
+            del self._reads[future]
+            del future  # see `wait_for_job`
 
     async def wait(self, future: asyncio.Future[T], what: str) -> T:
         """Like `wait_for_job`, but abandon the job and raise DiskUnavailable once the disk counts
@@ -132,22 +169,32 @@ class DiskJobs:
         waiter: asyncio.Future[None] = loop.create_future()
         self._waiters[waiter] = future
         future.add_done_callback(partial(_wake, waiter))
-        if self._timer is None:
-            self._timer = loop.call_later(WATCH_SECONDS, self._watch)
+        self._start_watching()
         return waiter
+
+    def _start_watching(self) -> None:
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(WATCH_SECONDS, self._watch)
 
     def _watch(self) -> None:
         self._timer = None
         if (disk := self.stalled) is not None:
             self.abandon(disk)
-        elif self._waiters:
-            self._timer = asyncio.get_running_loop().call_later(WATCH_SECONDS, self._watch)
+        elif self._waiters or self._reads:
+            self._start_watching()
+            if (disk := self.slow) is not None:
+                for future, waits in self._reads.items():
+                    if not (waits or future.done()):
+                        future.set_exception(_too_slow(disk))
 
     def abandon(self, disk: Disk) -> None:
         """Give up all jobs because of `disk`."""
         for pool in (self.readers, self.writers):
             if isinstance(pool, ThreadPool):
                 pool.fail_queued(partial(not_responding, disk))
+        for future in self._reads:
+            if not future.done():
+                future.set_exception(not_responding(disk))
         for waiter, future in self._waiters.items():
             if not future.done() and future not in self._abandoned:
                 self._abandoned[future] = disk

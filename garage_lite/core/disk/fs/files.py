@@ -12,6 +12,7 @@ import mmap
 import os
 import stat
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import accumulate
 from typing import Final
@@ -28,6 +29,12 @@ _BUFFERS_MAX: Final = 512
 _JOURNAL_BUFFER_BYTES: Final = MIB
 _JOURNAL_FLAGS: Final = os.O_RDWR | os.O_DSYNC | os.O_CLOEXEC
 _BTRFS_MAGIC: Final = 0x9123683E
+_REMOTE_MAGICS: Final = frozenset(
+    {0x65735546, 0x6969, 0xFF534D42, 0xFE534D42, 0x01021997, 0x00C36400, 0x786F4256}
+)
+"""FUSE, NFS, CIFS, SMB2, 9P, Ceph and VirtualBox's shared folders."""
+_RECENT_NS: Final = 5_000_000_000
+_RECENT_MAX: Final = 1024
 
 _FLAGS: Final = {
     OpenMode.READ: os.O_RDONLY,
@@ -177,6 +184,29 @@ def _open_journal(path: str) -> JournalFile:
     return JournalFile(os.open(path, flags), direct=False)
 
 
+_opened_ns: dict[str, int] = {}
+"""When some files were last opened, if the kernel can't tell what is in its cache."""
+
+
+def _note_opened(path: str) -> None:
+    if not optional.can_open_if_cached():
+        if len(_opened_ns) >= _RECENT_MAX:
+            _opened_ns.clear()
+        _opened_ns[path] = optional.boot_time_ns()
+
+
+def _open_cached(path: str) -> int:
+    """If the kernel can't tell, only a file that was opened moments ago counts as cached."""
+    if optional.can_open_if_cached() or (
+        optional.boot_time_ns() - _opened_ns.get(path, -_RECENT_NS) < _RECENT_NS
+    ):
+        with suppress(PermissionError):  # Only its owner may leave a file's access time alone.
+            descriptor = optional.open_if_cached(path)
+            _note_opened(path)
+            return descriptor
+    raise BlockingIOError(errno.EAGAIN, "opening it may need the disk", path)
+
+
 def _is_directory(entry: os.DirEntry[str]) -> bool:
     try:
         return entry.is_dir()
@@ -218,12 +248,16 @@ class LocalFiles:
     def open(self, path: str, mode: OpenMode) -> LocalFile:
         if mode is OpenMode.JOURNAL:
             return _open_journal(path)
+        if mode is OpenMode.CACHED:
+            return LocalFile(_open_cached(path))
         try:
-            return LocalFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600))
+            file = LocalFile(os.open(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600))
         except OSError as error:
             if error.errno == errno.EINVAL and mode is OpenMode.CREATE:
                 error.strerror = "The file system does not accept this name"
             raise
+        _note_opened(path)
+        return file
 
     def exists(self, path: str) -> bool:
         return os.path.lexists(path)
@@ -291,7 +325,8 @@ class LocalFiles:
 
     def volume(self, path: str) -> VolumeState:
         figures = os.statvfs(path)
-        return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files)
+        is_local = optional.file_system_type(path) not in _REMOTE_MAGICS
+        return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files, is_local)
 
     def keeps_partial_extents(self, path: str) -> bool:
         return optional.file_system_type(path) == _BTRFS_MAGIC

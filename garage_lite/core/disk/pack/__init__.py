@@ -5,6 +5,7 @@ writes       appending blocks whose index rows the caller commits with its own r
 appender     the open packs, and the queue in which waiting writers share one sync
 index        reading and changing the index in the metadata store
 blocking_io  blocking operations on pack files, except for appending
+lookup       whether indexed records are on disk, without blocking the event loop
 scan         reading the records of a pack without the index
 rescan       bringing the index up to date with the packs, after a crash or a restore
 compaction   reclaiming the space of deleted records, and merging small packs

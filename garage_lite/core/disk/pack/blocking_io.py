@@ -8,11 +8,11 @@ is kept open, so a pack that has vanished is noticed at once.
 from __future__ import annotations
 
 import errno
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from typing import Final
 
-from garage_lite.core.block.format import LEAVES_PER_FOLDER, BlockName
+from garage_lite.core.block.format import BlockName
 from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
@@ -55,8 +55,10 @@ class PackIo:
         self._places: dict[bytes, BlockDirectory] = {}
         """The directory of each pack. For 2 TB, this takes under 1 MB."""
         self._listed: set[BlockDirectory] = set()
+        self._short: dict[bytes, int] = {}
+        """The lengths of the packs that were found to end before a record. 0 if one was gone."""
 
-    # --- lookup. Only `size` and the methods after it block.
+    # --- lookup. Only `size` and the methods after it may block.
 
     @property
     def used_directories(self) -> list[BlockDirectory]:
@@ -66,6 +68,7 @@ class PackIo:
     def set_directory(self, pack: bytes, directory: BlockDirectory) -> None:
         """Use the pack's file in this directory from now on."""
         self._places[pack] = directory
+        self._short.pop(pack, None)
 
     def known_directory(self, pack: bytes) -> BlockDirectory | None:
         """Return the directory in which a pack was last seen, unless that has been emptied."""
@@ -90,10 +93,39 @@ class PackIo:
         name = BlockName(block, at.compressed, at.quarantined)
         return BlockCopy(self.directory_of(at.pack), name, at)
 
+    def was_present(self, at: Location) -> bool:
+        """Return whether a record's pack existed and was long enough when it was last seen."""
+        if self.known_directory(at.pack) is None:
+            return self.directory_of(at.pack) not in self._listed
+        return at.end <= self._short.get(at.pack, at.end)
+
+    def note_size(self, at: Location, directory: BlockDirectory, size: int) -> bool:
+        """Remember the length of a record's pack, and return whether the record is within it."""
+        if size >= at.end:
+            if self.known_directory(at.pack) is None:
+                self._places[at.pack] = directory
+            if size > self._short.get(at.pack, size):
+                self._short.pop(at.pack, None)
+        elif self._places.get(at.pack) is directory:
+            self._short[at.pack] = size
+        return size >= at.end
+
     def size(self, pack: bytes) -> int | None:
         """Return the length of a pack, or None if it is missing."""
+        return self.size_in(pack, self.directory_of(pack))
+
+    def is_present(self, at: Location, directory: BlockDirectory) -> bool:
+        """Return whether a directory has a record's pack, and it is long enough. Raises
+        DiskUnavailable if the disk is unmounted."""
+        size = self.size_in(at.pack, directory) or 0
+        if size < at.end:
+            directory.check_mounted()
+        return self.note_size(at, directory, size)
+
+    def size_in(self, pack: bytes, directory: BlockDirectory) -> int | None:
+        """Like `size`, in a given directory."""
         try:
-            return self.files.file_size(self.path_of(pack))
+            return self.files.file_size(pack_path(directory.path, pack))
         except (FileNotFoundError, NotADirectoryError):
             return None
 
@@ -132,12 +164,6 @@ class PackIo:
         return {pack for each in available for pack in self.packs_in(each)}
 
     # --- reading
-
-    def read_cached(self, record: PackRecord) -> bytes | None:
-        """Return a stored block, unverified, if that needs no access to the disk."""
-        at = record.location
-        with closing(self.files.open(self.path_of(at.pack), OpenMode.READ)) as file:
-            return file.read_cached(at.start, at.length)
 
     def has_valid_header(self, record: PackRecord) -> bool:
         """Return whether a record's header can be read and is right."""
@@ -216,32 +242,24 @@ class PackIo:
             self.files.remove(pack_path(directory, pack))
         self.files.sync_directory(f"{directory}/{FOLDER}")
         self._places.pop(pack, None)
+        self._short.pop(pack, None)
 
     # --- counting
 
     def changing(self, pack: bytes) -> AbstractContextManager[None]:
         """Return the context in which a pack may be changed."""
-        return self.usage.changing(_leaf_of(pack), lambda: self.allocated(pack))
+        directory = self.directory_of(pack)
+        return self.usage.changing(directory, _leaf_of(pack), lambda: self.allocated(pack))
 
-    def recount(self, folder: int) -> None:
-        """Measure the packs whose ids begin with the byte `folder`."""
-        by_leaf: dict[int, list[bytes]] = {}
+    def leaves_in(self, folder: int, directory: BlockDirectory) -> set[int]:
+        """Return the leaves of a directory's packs whose ids begin with the byte `folder`."""
+        directory.check_mounted()
+        return {_leaf_of(pack) for pack in self.packs_in(directory) if pack[0] == folder}
 
-        def leaves() -> Iterator[int]:
-            by_leaf.clear()
-            for pack in self.all_packs():
-                if _leaf_of(pack) // LEAVES_PER_FOLDER == folder:
-                    by_leaf.setdefault(_leaf_of(pack), []).append(pack)
-            return iter(by_leaf)
-
-        def measure(leaf: int) -> int:
-            if leaf not in by_leaf:  # a pack was created meanwhile
-                leaves()
-            return sum(map(self.allocated, by_leaf.get(leaf, ())))
-
-        self.usage.begin_recount(folder, leaves)
-        while not self.usage.continue_recount(measure):
-            pass
+    def leaf_bytes(self, directory: BlockDirectory, leaf: int) -> int:
+        start = leaf.to_bytes(2, "big")
+        packs = [pack for pack in list(self._places) if pack.startswith(start)]
+        return sum(self.allocated(pack) for pack in packs if self._places.get(pack) is directory)
 
 
 def _is_leaving(directory: BlockDirectory) -> bool:

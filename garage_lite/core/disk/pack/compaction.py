@@ -26,7 +26,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 import zstandard
 
@@ -54,6 +54,7 @@ from garage_lite.core.disk.pack.index import (
     set_location,
     set_state,
 )
+from garage_lite.core.disk.pack.lookup import PackLookup
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.scan import ScanResult, scan_pack, verify_record
 from garage_lite.core.disk.pack.workspace import Workspace
@@ -65,6 +66,8 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Change, Removal
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 STEP_BYTES: Final = 2 * MIB
 """How much is moved at a time, apart from one record that may be larger."""
@@ -134,6 +137,7 @@ class PackCompaction:
     def __init__(
         self,
         packs: Packs,
+        lookup: PackLookup,
         rescan: PackRescan,
         quarantine: Callable[[BlockCopy], Awaitable[bool]],
     ) -> None:
@@ -155,10 +159,18 @@ class PackCompaction:
         self._index = packs.index
         self._io = packs.io
         self._rescan = rescan
+        self._lookup = lookup
         self._quarantine = quarantine
         self._workspaces = {each: Workspace(packs.io.files, each) for each in packs.io.directories}
         self._postponed: set[bytes] = set()
         """Wasteful packs in directories that can't be changed. They wait for the next start."""
+
+    def is_available(self, pack: bytes) -> bool:
+        """Return whether a pack's disk is neither missing nor hung."""
+        return self._packs.context.is_available(self._io.directory_of(pack))
+
+    async def _run(self, pack: bytes, job: Callable[[], T]) -> T:
+        return await self._packs.run(job, self._io.directory_of(pack))
 
     # --- open packs
 
@@ -208,10 +220,21 @@ class PackCompaction:
                 or is_wasteful(self._io.occupied(pack), self._io.allocated(pack))
             ]
 
-        found = await self._packs.run(self._io.all_packs)
-        packs = sorted(found if self.is_full else found - self._packs.appender.open_packs.keys())
-        for at in range(0, len(packs), _SURVEY_STEP_PACKS):
-            yield await self._packs.run(partial(select, packs[at : at + _SURVEY_STEP_PACKS]))
+        io, open_packs = self._io, self._packs.appender.open_packs
+        for directory in self.available_directories:
+            found = await self._packs.run(partial(io.packs_in, directory), directory)
+            packs = sorted(
+                pack
+                for pack in found
+                if io.directory_of(pack) is directory and (self.is_full or pack not in open_packs)
+            )
+            for at in range(0, len(packs), _SURVEY_STEP_PACKS):
+                job = partial(select, packs[at : at + _SURVEY_STEP_PACKS])
+                yield await self._packs.run(job, directory)
+
+    @property
+    def available_directories(self) -> list[BlockDirectory]:
+        return list(filter(self._packs.context.is_available, self._io.used_directories))
 
     def to_merge(self) -> list[bytes]:
         """Return the small packs of the directories that have too many of them."""
@@ -224,9 +247,9 @@ class PackCompaction:
         self._postponed.clear()
 
     async def restore_workspaces(self) -> None:
-        for workspace in self._workspaces.values():
-            if workspace.lacks_reserve:
-                await self._packs.run(workspace.restore)
+        for directory in self.available_directories:
+            if (workspace := self._workspaces[directory]).lacks_reserve:
+                await self._packs.run(workspace.restore, directory)
 
     # --- one pack
 
@@ -246,7 +269,9 @@ class PackCompaction:
         for records in self._index.records(pack):
             live.add(records)
             yield
-        size, occupied, directory = await self._packs.run(partial(self._measure, pack))
+        size, occupied, directory = await self._run(pack, partial(self._measure, pack))
+        while size is None and await self._lookup.find(pack) is not None:
+            size, occupied, directory = await self._run(pack, partial(self._measure, pack))
         is_due = merge or self._is_due(size or 0, occupied, live)
         self.small.pop(pack, None)
         if open_pack is not None:
@@ -271,8 +296,8 @@ class PackCompaction:
             return
         if open_pack is None:
             # Otherwise a power cut could undo the holes, and leave no request to punch them again.
-            await self._packs.run(partial(self._io.sync, pack))
-        await self._packs.run(self._workspaces[directory].publish)
+            await self._run(pack, partial(self._io.sync, pack))
+        await self._packs.run(self._workspaces[directory].publish, directory)
         if request is not None:
             row = garbage_row(pack)
             await self._index.update(
@@ -280,10 +305,7 @@ class PackCompaction:
             )
 
     def _measure(self, pack: bytes) -> tuple[int | None, int, BlockDirectory]:
-        size = self._io.size(pack)
-        if size is None:
-            self._packs.context.io.check_mounted()
-        return size, self._io.occupied(pack), self._io.directory_of(pack)
+        return self._io.size(pack), self._io.occupied(pack), self._io.directory_of(pack)
 
     def _is_due(self, size: int, occupied: int, live: _Live) -> bool:
         if self.is_full and has_spare_pages(occupied, live.page_bytes):
@@ -308,13 +330,13 @@ class PackCompaction:
                 yield
             if self._must_stop(pack):
                 return
-            await self._packs.run(partial(self._io.punch, pack, gaps))
+            await self._run(pack, partial(self._io.punch, pack, gaps))
             yield
         async for _ in self._move_needed(pack, [(end, size)], directory):
             yield
         if end and not self._must_stop(pack):
-            await self._packs.run(partial(self._io.truncate, pack, allocated_bytes(end)))
-            occupied = await self._packs.run(partial(self._io.occupied, pack))
+            await self._run(pack, partial(self._io.truncate, pack, allocated_bytes(end)))
+            occupied = await self._run(pack, partial(self._io.occupied, pack))
             if not (merge or self._is_due(end, occupied, live)):
                 if is_small(end, live.count, self._packs.appender.pack_bytes):
                     self.small[pack] = directory
@@ -324,7 +346,7 @@ class PackCompaction:
             limit = await self._move_tail(pack, limit, directory)
             yield
         if not self._must_stop(pack):
-            await self._packs.run(partial(self._io.remove, pack))
+            await self._run(pack, partial(self._io.remove, pack))
             await self._index.write([Removal(state_row(pack)), Removal(garbage_row(pack))])
 
     # --- records that the index does not list
@@ -335,7 +357,7 @@ class PackCompaction:
         """Move the records in some gaps that are the only copy of a block that is in use."""
         left = deque(gap for gap in gaps if gap[1] - gap[0] > HEADER_BYTES)
         while left and not self._must_stop(pack):
-            for record in await self._packs.run(partial(self._find_records, pack, left)):
+            for record in await self._run(pack, partial(self._find_records, pack, left)):
                 block, at = record
                 current = self._index.location(block)
                 if current is not None and current[:2] == at[:2]:
@@ -373,9 +395,9 @@ class PackCompaction:
             with closing(self._io.files.open(path, OpenMode.READ)) as file:
                 return verify_record(file, record, zstandard.ZstdDecompressor()).result
 
-        if await self._packs.run(verify) is ScanResult.NOTHING:
+        if await self._run(record.location.pack, verify) is ScanResult.NOTHING:
             return  # its hole was punched before the block came into use again
-        (read,) = await self._packs.run(partial(self._read, [record]))
+        (read,) = await self._run(record.location.pack, partial(self._read, [record]))
         if read.stored is None or not read.is_good:
             raise StorageFailed(f"block {record.block.hex()} is damaged; its pack is kept")
         log.warning("Block %s was missing from the index; it is kept.", record.block.hex())
@@ -387,7 +409,9 @@ class PackCompaction:
 
     async def _move_tail(self, pack: bytes, limit: int, directory: BlockDirectory) -> int:
         """Move the last records that begin before `limit`, and return the next limit."""
-        free = await self._packs.run(partial(self._workspaces[directory].make_room, STEP_BYTES))
+        free = await self._packs.run(
+            partial(self._workspaces[directory].make_room, STEP_BYTES), directory
+        )
         start = max(limit - max(min(STEP_BYTES, free // 4), PAGE_BYTES), 0)
         tail: deque[PackRecord] = deque(maxlen=ROWS_MAX)
         for records in self._index.records(pack, start, limit):
@@ -399,12 +423,12 @@ class PackCompaction:
         if not self._must_stop(pack):
             # btrfs would need a new page to cut inside one.
             end = allocated_bytes(limit) if directory.keeps_partial_extents else limit
-            await self._packs.run(partial(self._io.truncate, pack, end))
+            await self._run(pack, partial(self._io.truncate, pack, end))
         return limit
 
     async def _move(self, records: Sequence[PackRecord], directory: BlockDirectory) -> None:
         """Move records, even corrupt ones, but none if the disk cannot read one of them."""
-        read = await self._packs.run(partial(self._read, records))
+        read = await self._run(records[0].location.pack, partial(self._read, records))
         for each in read:
             if each.error is not None:
                 await self._packs.context.note_unreadable(each.record.block, each.error)
@@ -437,7 +461,7 @@ class PackCompaction:
                     content = blocks.read_unverified(copy, sync=False)
                     found.append(_Read(record, StoredBlock(record.location.compressed, [content])))
             except FileNotFoundError:
-                blocks.check_mounted()
+                copy.directory.check_mounted()
                 found.append(_Read(record))
             except OSError as error:
                 if error.errno not in DISK_ERRNOS:

@@ -34,7 +34,8 @@ async def convert(
         for copy, at in zip(copies, known, strict=True):
             block = copy.name.block
             try:
-                if at is None or not is_good(packs, PackRecord(block, at)):
+                is_here = at is not None and packs.io.directory_of(at.pack) is directory
+                if at is None or not is_here or not is_good(packs, PackRecord(block, at)):
                     new[block] = store.context.io.read_stored(copy)
             except CorruptCopy:
                 corrupt.append(copy)
@@ -47,12 +48,12 @@ async def convert(
 
     async with single.locks.hold(*(copy.name.block for copy in copies)):
         await store.context.read(
-            partial(read, [store.index.location(c.name.block) for c in copies])
+            partial(read, [store.index.location(c.name.block) for c in copies]), directory
         )
         with PackWrite(packs) as write:
             await write.copy(directory, list(new.items()))
             await store.index.write(write.rows())
-        removed = await packs.run(lambda: [single.io.remove(copy) for copy in done])
+        removed = await packs.run(lambda: [single.io.remove(copy) for copy in done], directory)
         await single.sync_changes(removed)
     for copy in corrupt:
         await single.quarantine(copy)
@@ -63,5 +64,7 @@ async def finish_conversion(store: PackedBlocks) -> None:
     """Remove the folders that the single files have left empty. Raises StorageFailed."""
     for directory in store.directories:
         if directory.writable:
-            await store.packs.run(partial(store.single_files.io.remove_empty_folders, directory))
+            await store.packs.run(
+                partial(store.single_files.io.remove_empty_folders, directory), directory
+            )
     await store.look_for_single_files()

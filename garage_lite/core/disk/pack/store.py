@@ -15,6 +15,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
 from functools import cached_property, partial
+from itertools import groupby
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
@@ -41,6 +43,7 @@ from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
 from garage_lite.core.disk.pack.index import PackIndex, set_location
+from garage_lite.core.disk.pack.lookup import PackLookup
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import (
@@ -48,6 +51,7 @@ from garage_lite.core.errors import (
     BlockMissing,
     DamagedRow,
     DiskFull,
+    DiskUnavailable,
     NodeError,
     StorageFailed,
 )
@@ -104,6 +108,7 @@ class PackedBlocks:
         self._io = block_io
         self._state = state
         self._pack_io = io = PackIo(block_io.files, self.directories)
+        self.lookup = PackLookup(context, io)
         self._usages = {"block usage": self.single_files.io.usage, "pack usage": io.usage}
         """The counts for the storage limit, by the names under which they are saved."""
         for name, usage in self._usages.items():
@@ -115,7 +120,7 @@ class PackedBlocks:
         )
         self.packs = Packs(context, io, index, self._appender, self.has, self._file_write)
         self.rescan = PackRescan(io, index, context.read)
-        self.compaction = PackCompaction(self.packs, self.rescan, self._quarantine)
+        self.compaction = PackCompaction(self.packs, self.lookup, self.rescan, self._quarantine)
         self._has_scanned_all = False
 
     @classmethod
@@ -167,9 +172,11 @@ class PackedBlocks:
                 )
         await self.look_for_single_files()
         self.writes_packs = True
+        self.single_files.may_exist = self.has_single_files
 
     async def look_for_single_files(self) -> None:
         self.has_single_files = await self.context.read(self.single_files.io.has_folders)
+        self.single_files.may_exist = self.has_single_files or not self.writes_packs
 
     @property
     def needs_rescan(self) -> bool:
@@ -198,6 +205,7 @@ class PackedBlocks:
 
     async def close(self) -> None:
         """Wait for the operations in flight. No method may be called afterwards."""
+        self.context.begin_stopping()
         try:
             await self.compaction.retire(list(self._appender.open_packs.values()))
         except NodeError as error:
@@ -217,7 +225,10 @@ class PackedBlocks:
         return SingleFileWriter(self.context, self.single_files)
 
     def _file_write(self, block: BlockHash) -> BlockWrite | None:
-        has_file = self.has_single_files and self.single_files.has(block)
+        try:
+            has_file = self.has_single_files and self.single_files.has(block)
+        except DiskUnavailable:
+            return None
         return self._file_writer if has_file else None
 
     async def put_batch(self, blocks: PlainBlocks, *, compress: bool) -> None:
@@ -280,50 +291,79 @@ class PackedBlocks:
 
     async def _punch(self, at: Location) -> None:
         """Free the space of a record whose location has been removed durably."""
-        if not (self.rescan.protects(at.pack) or self.compaction.is_held()):
-            await self.packs.run(partial(self._pack_io.punch_record, at))
+        directory = self._pack_io.directory_of(at.pack)
+        if self.rescan.protects(at.pack) or self.compaction.is_held():
+            return
+        if not self.context.is_available(directory):
+            return  # compaction frees it later
+        await self.packs.run(partial(self._pack_io.punch_record, at), directory)
 
     # --- looking up
 
     def has(self, block: BlockHash) -> bool:
         """Return whether a copy of this block exists and no read of it has failed.
 
-        The content is not checked. Raises StorageFailed if the lookup fails.
+        The content is not checked, and a packed block on an unavailable disk counts as present.
+        Raises StorageFailed if the lookup fails.
         """
         at = self.index.location(block)
-        if at is not None and not at.quarantined and self._exists(at):
+        if at is not None and not at.quarantined and self.lookup.is_present(at):
             return block not in self.context.unreadable
         return self.single_files.has(block)
 
-    def _exists(self, at: Location) -> bool:
+    async def confirm(self, block: BlockHash) -> bool | None:
+        """Like `has`, for an answer on which others rely. None if its disk is unavailable."""
+        at = self.index.location(block)
+        if at is not None and not at.quarantined and not await self.lookup.refresh(at):
+            return None
         try:
-            return (self._pack_io.size(at.pack) or 0) >= at.end
-        except OSError as error:
-            raise storage_error(error, f"pack {at.pack.hex()} can't be looked up") from error
+            return self.has(block)
+        except DiskUnavailable:
+            return None
 
-    async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
-        """Return the blocks for which `has` is false, without blocking the event loop. Raises
-        StorageFailed, including when a disk is unmounted."""
-        known = [(block, self.index.location(block)) for block in blocks]
+    def directory_of(self, block: BlockHash) -> BlockDirectory:
+        """Return the directory that has a block, or else the one that is most likely to."""
+        at = self.index.location(block)
+        if at is None or at.quarantined:
+            return next(iter(self.single_files.io.search_order(block)), self.directories[0])
+        return self._pack_io.directory_of(at.pack)
 
-        def look() -> list[BlockHash]:
-            return [
-                block
-                for block, at in known
-                if at is None
-                or at.quarantined
-                or block in self.context.unreadable
-                or not self._exists(at)
-            ]
+    async def absent(
+        self, blocks: Sequence[BlockHash], unknown: list[BlockHash] | None = None
+    ) -> list[BlockHash]:
+        """Ask the disks, and return the blocks for which `has` is false. Raises StorageFailed.
 
-        def look_for_files(unpacked: Sequence[BlockHash]) -> list[BlockHash]:
-            found = [block for block in unpacked if not self.single_files.has(block)]
-            if found:
-                self._io.check_mounted()
-            return found
+        Blocks that may be on an unavailable disk raise DiskUnavailable. With `unknown`, they are
+        added to it instead, and so are those on a slow disk.
+        """
+        waits, io = unknown is None, self._pack_io
+        known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
+        known = [each for each in known if not each.location.quarantined]
+        left = dict.fromkeys(blocks)
 
-        found = await self.context.read(partial(look_for_files, await self.context.read(look)))
-        found = [block for block in found if not self.has(block)]  # it may have moved meanwhile
+        def look(directory: BlockDirectory, records: list[PackRecord]) -> list[BlockHash]:
+            return [block for block, at in records if io.is_present(at, directory)]
+
+        for directory, records in self.lookup.by_directory(known).items():
+            try:
+                job = partial(look, directory, records)
+                settled = await self.context.look(job, directory, wait_if_slow=waits)
+                settled = [block for block in settled if block not in self.context.unreadable]
+            except DiskUnavailable:
+                if unknown is None:
+                    raise
+                unknown += (settled := [record.block for record in records])
+            for block in settled:
+                left.pop(block, None)
+        try:
+            no_file = set(await self.single_files.absent(list(left), wait_if_slow=waits))
+            found = [one for one in left if one in no_file or one in self.context.unreadable]
+            found = [block for block in found if not self.has(block)]  # it may have moved meanwhile
+        except DiskUnavailable:
+            if unknown is None:
+                raise
+            unknown += left
+            return []
         if found:
             self._check_indexed()
         return found
@@ -340,11 +380,15 @@ class PackedBlocks:
         """
         known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
 
-        def suspects() -> list[BlockCopy]:
-            live = (record for record in known if not record.location.quarantined)
+        def suspects(records: Sequence[PackRecord]) -> list[BlockCopy]:
+            live = (record for record in records if not record.location.quarantined)
             return [self._pack_io.copy_of(one) for one in live if self._pack_io.may_be_hollow(one)]
 
-        for copy in await self.context.read(suspects):
+        copies: list[BlockCopy] = []
+        for directory, records in self.lookup.by_directory(known).items():
+            if self.context.is_available(directory):  # otherwise `absent` reports that
+                copies += await self.context.look(partial(suspects, records), directory)
+        for copy in copies:
             try:
                 await self.check(copy)
             except StorageFailed:
@@ -363,7 +407,7 @@ class PackedBlocks:
     def stored_size(self, block: BlockHash) -> int | None:
         """Return the size of a copy of this block, or None. Raises StorageFailed."""
         at = self.index.location(block)
-        if at is not None and not at.quarantined and self._exists(at):
+        if at is not None and not at.quarantined and self.lookup.is_present(at):
             return at.length
         return self.single_files.stored_size(block)
 
@@ -374,25 +418,26 @@ class PackedBlocks:
         BlockCorrupt."""
         return await self.context.compute(partial(self._io.expand, block, stored))
 
-    async def get(self, block: BlockHash) -> bytes:
+    async def get(self, block: BlockHash, *, wait_if_slow: bool = True) -> bytes:
         """Return a block's verified, uncompressed content.
 
         A corrupt copy is quarantined and the next copy is tried. Raises BlockCorrupt if the last
         copy was quarantined, StorageFailed if no copy could be read, and BlockMissing if there is
-        none. BlockMissing is never raised while a disk is unmounted.
+        none. Raises DiskUnavailable instead if a disk that is missing or not responding may have
+        one, and without `wait_if_slow` DiskSlow as soon as that disk is slow.
         """
         found = self.context.small_cache.get(block) or self._read_without_blocking(block)
         if found is None:
-            found = await self._from_good_copy(block, self._io.read)
+            found = await self._from_good_copy(block, self._io.read, wait_if_slow)
             self.context.cache_if_small(block, found)
         self.counts.read += 1
         return found
 
     async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
-        """Return the verified content of several blocks, read in one thread job.
+        """Return the verified content of several blocks, read in one thread job per disk.
 
-        The result ends before the first block that is missing, corrupt or unreadable. The caller
-        must `get` that block, which reports the fault and starts its repair.
+        The result ends before the first block that is missing, corrupt, unreadable or on a slow
+        disk. The caller must `get` that block, which reports the fault and starts its repair.
         """
         return await self._read_batch(blocks, self._io.read)
 
@@ -403,26 +448,35 @@ class PackedBlocks:
     async def _read_batch(
         self, blocks: Sequence[BlockHash], read_copy: Callable[[BlockCopy], T]
     ) -> list[T]:
-        readers = [self._batch_reader(block, read_copy) for block in blocks]
-
-        def read() -> list[T]:
-            contents = []
+        def read(readers: Sequence[Callable[[], T]]) -> list[T]:
+            found = []
             for reader in readers:
                 try:
-                    contents.append(reader())
+                    found.append(reader())
                 except (NodeError, OSError):
                     break
-            return contents
+            return found
 
-        contents = await self.context.read_blocks(read)
+        contents: list[T] = []
+        planned = [self._batch_reader(block, read_copy) for block in blocks]
+        for directory, run in groupby(planned, itemgetter(0)):
+            readers = [reader for _, reader in run]
+            try:
+                job = partial(read, readers)
+                found = await self.context.read_blocks(job, directory, wait_if_slow=False)
+            except DiskUnavailable:
+                break
+            contents += found
+            if len(found) < len(readers):
+                break
         self.context.unreadable.difference_update(blocks[: len(contents)])
         self.counts.read += len(contents)
         return contents
 
-    async def get_stored(self, block: BlockHash) -> StoredBlock:
+    async def get_stored(self, block: BlockHash, *, wait_if_slow: bool = True) -> StoredBlock:
         """Return a block in its stored form, verified, for sending to a peer. Raises the same
         errors as `get`."""
-        stored = await self._from_good_copy(block, self._io.read_stored)
+        stored = await self._from_good_copy(block, self._io.read_stored, wait_if_slow)
         self.counts.read += 1
         return stored
 
@@ -432,7 +486,7 @@ class PackedBlocks:
         if at is None or at.quarantined or at.length > LOOP_READ_BYTES_MAX:
             return None
         try:
-            stored = self._pack_io.read_cached(PackRecord(block, at))
+            stored = self.lookup.read_cached(at)
             if not stored or plain_size(StoredBlock(at.compressed, [stored])) > LOOP_READ_BYTES_MAX:
                 return None
             with timed(self.context.read_times, "block read"):
@@ -443,29 +497,56 @@ class PackedBlocks:
         self.context.cache_if_small(block, found)
         return found
 
-    def _batch_reader(self, block: BlockHash, read: Callable[[BlockCopy], T]) -> Callable[[], T]:
-        """Return a blocking function that reads and verifies a block."""
+    def _batch_reader(
+        self, block: BlockHash, read: Callable[[BlockCopy], T]
+    ) -> tuple[BlockDirectory, Callable[[], T]]:
+        """Return a blocking function that reads and verifies a block, and where to run it."""
         at = self.index.location(block)
         if at is None or at.quarantined:
-            return partial(self.single_files.io.fetch, block, read)
-        return partial(self._read_record, PackRecord(block, at), read)
+            directory = self.directory_of(block)
+            return directory, partial(self.single_files.io.fetch, block, directory, read)
+        copy = self._pack_io.copy_of(PackRecord(block, at))
+        return copy.directory, partial(self._read_record, copy, read)
 
-    def _read_record(self, record: PackRecord, read: Callable[[BlockCopy], T]) -> T:
+    def _read_record(self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T:
+        assert copy.location is not None
         try:
-            return read(self._pack_io.copy_of(record))
+            found = read(copy)
         except FileNotFoundError as error:
-            self._io.check_mounted()
-            raise BlockMissing(f"block {record.block.hex()} is not on this node") from error
+            self._pack_io.is_present(copy.location, copy.directory)  # raises if it is unmounted
+            raise BlockMissing(f"block {copy.name.block.hex()} is not on this node") from error
+        self._pack_io.note_size(copy.location, copy.directory, copy.location.end)
+        return found
 
-    async def _from_good_copy(self, block: BlockHash, read: Callable[[BlockCopy], T]) -> T:
+    async def _read_packed(
+        self, record: PackRecord, read: Callable[[BlockCopy], T], wait_if_slow: bool
+    ) -> T:
+        """Read a record, in another directory if its pack is not where it was expected."""
+        io, pack = self._pack_io, record.location.pack
+        copy = io.copy_of(record)
+        try:
+            job = partial(self._read_record, copy, read)
+            return await self.context.read_blocks(job, copy.directory, wait_if_slow=wait_if_slow)
+        except StorageFailed as error:
+            is_unknown = isinstance(error, DiskUnavailable) and io.known_directory(pack) is None
+            if len(self.directories) > 1 and (is_unknown or isinstance(error, BlockMissing)):
+                await self.lookup.find(pack, wait_if_slow=wait_if_slow)
+            if io.directory_of(pack) is copy.directory:
+                raise
+        copy = io.copy_of(record)
+        job = partial(self._read_record, copy, read)
+        return await self.context.read_blocks(job, copy.directory, wait_if_slow=wait_if_slow)
+
+    async def _from_good_copy(
+        self, block: BlockHash, read: Callable[[BlockCopy], T], wait_if_slow: bool = True
+    ) -> T:
         """Try the pack and then the single files, and again if the block has moved meanwhile."""
         failure: NodeError | None = None
         for _ in range(READ_ATTEMPTS):
             at = self.index.location(block)
             if at is not None and not at.quarantined:
                 try:
-                    job = partial(self._read_record, PackRecord(block, at), read)
-                    found = await self.context.read_blocks(job)
+                    found = await self._read_packed(PackRecord(block, at), read, wait_if_slow)
                 except CorruptCopy as error:
                     if await self._quarantine(error.copy):
                         failure = BlockCorrupt(
@@ -475,13 +556,15 @@ class PackedBlocks:
                 except StorageFailed as error:
                     if self.index.location(block) != at:
                         continue
+                    if isinstance(error, DiskUnavailable) and not self.has_single_files:
+                        raise
                     await self.context.note_unreadable(block, error)
                     failure = None if isinstance(error, BlockMissing) else error
                 else:
                     self.context.unreadable.discard(block)
                     return found
             try:
-                return await self.single_files.read(block, read)
+                return await self.single_files.read(block, read, wait_if_slow=wait_if_slow)
             except BlockMissing as missing:
                 if self.index.location(block) == at:
                     self._check_indexed()
@@ -497,7 +580,7 @@ class PackedBlocks:
         record = PackRecord(copy.name.block, copy.location)
         self.context.small_cache.drop(record.block)
         try:
-            await self.context.read(partial(self._read_record, record, self._io.read))
+            await self.context.look(partial(self._read_record, copy, self._io.read), copy.directory)
         except CorruptCopy:
             if not await self._set_quarantined(record, True):
                 return False
@@ -535,11 +618,12 @@ class PackedBlocks:
 
         From the first step on, every change is counted until `stop_counting`.
         """
-        self._pack_io.usage.enabled = True
+        io, look = self._pack_io, self.context.look
+        io.usage.enabled = True
         for folder in range(FOLDERS):
-            await self.context.read(self._io.check_mounted)
-            await self.context.read(partial(self._pack_io.recount, folder))
-            yield
+            used, leaves = io.used_directories, partial(io.leaves_in, folder)
+            async for _ in io.usage.recount(folder, used, look, leaves, io.leaf_bytes):
+                yield
         async for _ in self.single_files.recount():
             yield
 
@@ -573,13 +657,9 @@ class PackedBlocks:
                 self._check_indexed()
             return single
         number, records = packed
-
-        def locate() -> list[BlockCopy]:
-            copies = [self._pack_io.copy_of(record) for record in records]
-            return [copy for copy in copies if copy.directory is directory]
-
+        copies = [self._pack_io.copy_of(record) for record in records]
         files = single[1] if single is not None and single[0] == number else []
-        return number, files + await self.context.read(locate)
+        return number, files + [copy for copy in copies if copy.directory is directory]
 
     def pack_sizes(self) -> dict[bytes, int]:
         """Return the indexed length of each pack, in the order of their ids."""
@@ -600,12 +680,9 @@ class PackedBlocks:
             records = next(filter(None, self.index.records(pack, offset)), [])
         except DamagedRow:
             self.index.is_damaged, records = True, []
-
-        def locate() -> list[BlockCopy]:
-            self._io.check_mounted()
-            return [self._pack_io.copy_of(record) for record in records]
-
-        return await self.context.read(locate)
+        directory = self._pack_io.directory_of(pack)
+        await self.context.look(directory.check_mounted, directory)
+        return [self._pack_io.copy_of(record) for record in records]
 
     async def check(self, copy: BlockCopy) -> FileCheckResult:
         """Verify one copy. Quarantine it if it is corrupt, or restore it if it is good again."""
@@ -616,14 +693,14 @@ class PackedBlocks:
         if at is None:
             return FileCheckResult.GONE
         record = PackRecord(block, at)
+        copy = self._pack_io.copy_of(record)
 
         def read() -> tuple[bool, StoredBlock]:
             has_header = self._pack_io.has_valid_header(record)  # first, as it lies on the disk
-            return has_header, self._read_record(record, self._io.read_stored)
+            return has_header, self._read_record(copy, self._io.read_stored)
 
         try:
-            async with self.context.reads:
-                has_header, stored = await self.context.read(read)
+            has_header, stored = await self.context.look(read, copy.directory)
         except CorruptCopy as error:
             if at.quarantined:
                 return FileCheckResult.QUARANTINED

@@ -51,9 +51,9 @@ class Packs:
     file_write: Callable[[BlockHash], BlockWrite | None]
     """Returns the write to use instead if a block has a single file that is yet to be converted."""
 
-    async def run(self, job: Callable[[], T]) -> T:
-        """Run a job on a writer thread."""
-        return await self.context.write(job, "a pack file could not be read or changed")
+    async def run(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
+        """Run a job on a writer thread of a directory's disk."""
+        return await self.context.write(job, "a pack file could not be read or changed", directory)
 
 
 class _Input(NamedTuple):

@@ -12,6 +12,7 @@ from garage_lite.core.block.pack_index import garbage_row
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.block.space import SHORT_SECONDS
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DamagedRow, DiskFull, NodeError
 from garage_lite.core.ids import BlockHash
@@ -54,6 +55,8 @@ class PackWorker:
         self._pace = Tranquilizer()
         self._pass: AsyncIterator[None] | None = None
         self._is_survey_due = True
+        self._available: set[BlockDirectory] = set()
+        """The directories that the last pass could use. One that returns is surveyed."""
         self._refusals = self._full_until_us = 0
         self._retries: dict[bytes, _Retry] = {}
         """The packs whose last compaction failed."""
@@ -97,12 +100,14 @@ class PackWorker:
         self._note_refusals()
         failure: NodeError | None = None
         async for pack, steps in self._compactions():
-            if self._must_wait(pack):
+            if self._must_wait(pack) or not compaction.is_available(pack):
                 continue
             try:
                 async for _ in steps:
                     yield
             except NodeError as error:
+                if not compaction.is_available(pack):
+                    continue  # Its request stays, and the disk's state reports the fault.
                 blocks.index.is_damaged |= isinstance(error, DamagedRow)
                 self._back_off(pack, error)
                 failure = error
@@ -126,6 +131,9 @@ class PackWorker:
         while self._may_compact() and (found := self._blocks.index.next_garbage(pack)):
             pack = found[0]
             yield pack, compaction.compact(*found)
+        available = set(compaction.available_directories)
+        self._is_survey_due |= not available <= self._available
+        self._available = available
         if self._is_survey_due and self._may_compact():
             async for packs in compaction.survey():
                 for pack in packs:
@@ -174,6 +182,11 @@ class PackWorker:
         lines = [f"{blocks.compaction.moved_bytes // MIB} MiB moved by compaction"]
         if blocks.compaction.is_in_doubt():
             lines.append("compaction is paused while metadata may be lost")
+        lines += [
+            f"compaction is paused for {each.path}, whose disk is missing or not responding"
+            for each in blocks.directories
+            if not (each.is_emptied or blocks.context.is_available(each))
+        ]
         if blocks.rescan.waiting:
             lines.append(f"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")
         if blocks.rescan.unreadable:

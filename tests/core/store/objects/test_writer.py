@@ -265,7 +265,7 @@ async def test_a_read_ahead_that_fails_unheard_is_no_fault(
     version = await w.put(b"key", pattern(4 * BLOCK))
     get, calls = w.files.get, 0
 
-    async def failing(block: object) -> bytes:
+    async def failing(block: object, **_: bool) -> bytes:
         nonlocal calls
         calls += 1
         if calls > 1:

@@ -282,6 +282,10 @@ def test_no_run_ends_without_its_disk() -> None:
             await steps(scrub)
         node.disk.remove_directory("/data")
         node.disk.rename("/away", "/data")
+        await node.store.files.disks.examine()
+        await node.store.files.use_returned_disks()
+        async for _ in node.store.files.rescan.steps():
+            pass
         assert await steps(scrub) == FILES
 
     run(scenario())
