@@ -1,8 +1,9 @@
-"""Assigns blocks to data directories by hash, in proportion to the directories' capacities.
+"""Assigns new blocks to data directories, in proportion to the directories' capacities.
 
-Hashes are divided into 1,024 slices, as in Garage's `data_layout`. Each slice has one primary
-directory, which receives new blocks, and a list of former directories, which may still contain
-older blocks.
+Ids are divided into 1,024 slices, as hashes are in Garage's `data_layout`. The blocks of an upload
+belong to the slice of its data id, so that they share a disk. Single files belong to the slice of
+their hash. Each slice has one primary directory, which receives its new blocks while that disk
+works, and a list of former directories, which may still contain older single files.
 
 A change of directories or capacities moves as few slices as possible. A directory keeps its slices
 up to its new share, and the excess goes to directories below their share. The blocks are moved
@@ -14,23 +15,72 @@ may later be mounted elsewhere.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
+
+from blake3 import blake3
 
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.health.disks import MAY_TAKE_WRITES, TAKES_WRITES, DiskState
 from garage_lite.core.ids import BlockHash
 
 TAG = 1
 SLICES: Final = 1024
 DIRECTORIES_MAX: Final = 255
 ID_BYTES: Final = 16
+_SLICE_BYTES: Final = slice(2, 4)
 
 
-def slice_of(block: BlockHash) -> int:
-    """Return a block's slice, from bytes 2 and 3 of its hash. Bytes 0 and 1 select the folders."""
-    return int.from_bytes(block[2:4], "big") % SLICES
+def slice_of(id: bytes) -> int:
+    """Return the slice of a hash or a data id. Bytes 0 and 1 of a hash select its folders."""
+    return int.from_bytes(id[_SLICE_BYTES], "big") % SLICES
+
+
+def in_slice_of(upload: bytes, id: bytes) -> bytes:
+    """Return the random id of a part, changed so that it has the slice of its upload.
+
+    A block's references then tell its slice, which a restore and a replica use.
+    """
+    return id[: _SLICE_BYTES.start] + upload[_SLICE_BYTES] + id[_SLICE_BYTES.stop :]
+
+
+class Candidate(NamedTuple):
+    """What decides whether a directory gets new blocks."""
+
+    id: bytes
+    weight: int
+    state: DiskState
+    is_slow: bool = False
+
+
+def write_order(
+    candidates: Sequence[Candidate], slice: int, primary: bytes, current: bytes | None = None
+) -> list[bytes]:
+    """Return the directories in which to try a write, the best one first.
+
+    An upload stays in its `current` directory for as long as that takes writes, even slowly.
+    Otherwise working disks come first, then failing or slow ones, and then those whose fault may
+    have passed. Among equals, the slice's `primary` wins, and the others share its slices by
+    weighted rendezvous hashing.
+    """
+
+    def rank(each: Candidate) -> tuple[bool, bool, bool, bool, bool, float]:
+        digest = blake3(each.id + slice.to_bytes(2, "big")).digest(4)
+        draw = (int.from_bytes(digest, "big") + 1) / 2**32
+        return (
+            each.state not in TAKES_WRITES,
+            each.id != current,
+            each.is_slow,
+            each.state is not DiskState.WORKING,
+            each.id != primary,
+            -math.log(draw) / each.weight,
+        )
+
+    usable = [each for each in candidates if each.weight and each.state in MAY_TAKE_WRITES]
+    return [each.id for each in (sorted(usable, key=rank) if len(usable) > 1 else usable)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from garage_lite.core.block.placement import slice_of
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import block_ref_row, block_refs_prefix, data_id_of
 
 Row = tuple[bytes, bytes]
 
-__all__ = ["Reference", "Row", "block_ref_row", "block_refs_prefix", "live_count", "references"]
+__all__ = [
+    "Reference",
+    "Row",
+    "block_ref_row",
+    "block_refs_prefix",
+    "live_count",
+    "references",
+    "slice_of_references",
+]
 
 
 class Reference(NamedTuple):
@@ -35,6 +44,14 @@ def references(rows: Iterable[Row]) -> list[Reference]:
         ref = BlockRef.decode(value)
         found.append(Reference(data_id_of(key), ref.bucket, ref.deleted))
     return found
+
+
+def slice_of_references(rows: Iterable[Row]) -> int | None:
+    """Return the slice that places a block, given its block_ref rows, or None if none is live.
+
+    An object and its copies share all blocks, so they all get the same slice.
+    """
+    return min((slice_of(each.data) for each in references(rows) if not each.deleted), default=None)
 
 
 def live_count(rows: Iterable[Row]) -> int:

@@ -16,6 +16,8 @@ from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
+from blake3 import blake3
+
 from garage_lite.core import optional
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import DiskNotResponding, DiskUnavailable, NodeError, StorageFailed
@@ -44,6 +46,7 @@ T = TypeVar("T")
 DISK_ERRNOS: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG})
 """Errors that mean that the disk or its file system is damaged."""
 NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+_PROCESS_ERRNOS: Final = frozenset({errno.ENOMEM, errno.EMFILE, errno.ENFILE})
 DISK_MISSING: Final = "its disk is missing"
 STATES: Final = "disk states"
 """The name under which the states are stored."""
@@ -172,6 +175,12 @@ class Disk:
         elif error.errno in NO_SPACE_ERRNOS:
             self.note(DiskEvent.OUT_OF_SPACE, reason)
 
+    def note_failed_write(self, error: OSError) -> None:
+        """Record a write that failed for a reason that `note_error` ignores, such as a missing
+        permission. A lack of memory or of file descriptors is not the disk's fault."""
+        if error.errno not in (*DISK_ERRNOS, *NO_SPACE_ERRNOS, errno.EROFS, *_PROCESS_ERRNOS):
+            self.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+
     def note_write(self) -> None:
         """Record that a write has succeeded."""
         if not _WRITE_CAUSES.isdisjoint(self._health.causes):
@@ -293,21 +302,26 @@ class Disk:
             self._probe(self.probe_path)
 
     def _probe(self, path: str) -> None:
-        """Write and sync a small file, less often the longer that fails."""
+        """Write and sync a file, less often the longer that fails.
+
+        After a lack of space it has a block's size, since the last free page proves nothing.
+        """
         if self._clock.monotonic_us() < self._probe_at_us:
             return
+        size = BLOCK_BYTES if Cause.NO_SPACE in self._health.causes else 4096
         try:
             with suppress(FileNotFoundError):
                 self._files.remove(path)
-            with closing(self._files.open(path, OpenMode.CREATE)) as file:
-                file.write_at(0, [bytes(4096)])
-                file.sync()
-            self._files.remove(path)
+            file = self._files.open(path, OpenMode.CREATE)
+            try:
+                with closing(file):
+                    file.write_at(0, [blake3().digest(size)])  # zeros may be compressed
+                    file.sync()
+            finally:
+                self._files.remove(path)
         except OSError as error:
-            if error.errno in (*DISK_ERRNOS, *NO_SPACE_ERRNOS, errno.EROFS):
-                self.note_error(error, is_write=True)
-            else:
-                self.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+            self.note_error(error, is_write=True)
+            self.note_failed_write(error)
             pause_s = self._probe_pause_s
             self._probe_at_us = self._clock.monotonic_us() + int(pause_s * 1e6)
             self._probe_pause_s = min(_PROBE_SECONDS_MAX, pause_s + RECHECK_SECONDS)

@@ -14,6 +14,7 @@ from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_index import INDEX_TABLES, decode_location, location_row
+from garage_lite.core.block.refcount import block_refs_prefix, slice_of_references
 from garage_lite.core.cluster.agreed_time import STATE_NAME as RUNNING_TIME
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
@@ -25,6 +26,8 @@ from garage_lite.core.disk.block.directories import (
     forget_placement,
     open_directories,
 )
+from garage_lite.core.disk.block.disk_choice import Affinity
+from garage_lite.core.disk.block.writes import StoredBlocks
 from garage_lite.core.disk.lsm.recovery import set_position
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.monitor import Disks
@@ -121,7 +124,7 @@ class Filling:
                 await self._end_offsite_backups(state)
             async with self._open_blocks(store, replica, state) as blocks:
                 is_resumed = await self._skip_present(store)
-                await self._copy_blocks(blocks)
+                await self._copy_blocks(blocks, store)
             # An interrupted restore of another generation may have left blocks that nothing needs.
             if self.missing_blocks or generation.lost_blocks or is_resumed:
                 await state.set(BLOCKS_LOST, b"\x01")
@@ -324,14 +327,17 @@ class Filling:
             self._done += len(good)
         return has_any
 
-    async def _copy_blocks(self, blocks: PackedBlocks) -> None:
+    async def _copy_blocks(self, blocks: PackedBlocks, store: MetadataStore) -> None:
         async with contextlib.aclosing(self._good_blocks()) as batches:
             batch = await anext(batches, None)
             while batch is not None:
                 with blocks.begin_write() as write:
                     count = 0
                     while batch is not None and count + len(batch) <= _BATCH_BLOCKS:
-                        await write.add_stored(batch, verify=False, sync=False)
+                        for affinity, some in _by_upload(blocks, store, batch):
+                            await write.add_stored(
+                                some, verify=False, sync=False, affinity=affinity
+                            )
                         count += len(batch)
                         self._done += len(batch)
                         self._size += sum(stored.size for _, stored in batch)
@@ -350,3 +356,18 @@ class Filling:
                     self.first_missing = self.first_missing or bad
                 for at in range(0, len(good), _BATCH_BLOCKS):
                     yield good[at : at + _BATCH_BLOCKS]
+
+
+def _by_upload(
+    blocks: PackedBlocks, store: MetadataStore, batch: StoredBlocks
+) -> list[tuple[Affinity | None, StoredBlocks]]:
+    """Group blocks so that those of one object go to one disk. Raises StorageFailed."""
+    if not blocks.context.choice.has_choice:
+        return [(None, batch)]
+    groups: dict[int | None, list[tuple[BlockHash, StoredBlock]]] = {}
+    for block, stored in batch:
+        start = block_refs_prefix(block)
+        rows = store.scan(start, after_prefix(start))
+        slice = slice_of_references(row for some in rows for row in zip(*some, strict=True))
+        groups.setdefault(slice, []).append((block, stored))
+    return [(None if slice is None else Affinity(slice), some) for slice, some in groups.items()]

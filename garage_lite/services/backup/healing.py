@@ -103,7 +103,9 @@ class Healer:
                     async with store.locks.hold(block):
                         if stored is None or not is_missing(store, block):
                             continue
-                        await store.files.put_stored(block, stored, verify=False)
+                        await store.files.put_stored(
+                            block, stored, verify=False, affinity=store.affinity_of(block)
+                        )
                         await store.write(resync_rows(block, store.clock.now_us()))
                     self._queue.not_found.discard(block)
                     self._healed += 1

@@ -7,10 +7,10 @@ that state.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 
-from garage_lite.core.block.refcount import live_count, references
+from garage_lite.core.block.refcount import live_count, references, slice_of_references
 from garage_lite.core.block.resync import (
     BlockStatus,
     LocalBlockState,
@@ -23,12 +23,20 @@ from garage_lite.core.block.resync import (
     resync_rows,
 )
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
+from garage_lite.core.model.rowkeys import (
+    BLOCK_HASH,
+    Table,
+    after_prefix,
+    block_refs_prefix,
+    data_id_of,
+    table_of,
+)
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 
@@ -91,6 +99,22 @@ class BlockStore:
                     after = BlockHash(key[BLOCK_HASH])
                     yield after
             await asyncio.sleep(0)
+
+    def affinity_of(self, block: BlockHash) -> Affinity | None:
+        """Return what places a block with the others of its upload. Raises StorageFailed."""
+        if not self.files.context.choice.has_choice:
+            return None
+        slice = slice_of_references(self.tables.latest().with_prefix(block_refs_prefix(block)))
+        return None if slice is None else Affinity(slice)
+
+    def affinity_of_rows(self, rows: Sequence[Update]) -> Affinity | None:
+        """Like `affinity_of`, for a block that arrives with its references among these rows."""
+        choice = self.files.context.choice
+        if choice.has_choice:
+            for row in rows:
+                if table_of(row.key) == Table.BLOCK_REF:
+                    return choice.affinity(data_id_of(row.key), None, is_kept=True)
+        return None
 
     def entry(self, block: BlockHash) -> ResyncEntry | None:
         stored = self.tables.latest().get(entry_key(block))

@@ -207,10 +207,12 @@ class BlockService:
     ) -> None:
         store = self._store
         async with store.locks.hold(block):
+            rows = [*self._rows(references), *rows]
+            affinity = store.affinity_of_rows(rows) or store.affinity_of(block)
             with store.files.begin_write() as write:
-                await write.add_stored([(block, stored)], verify=verify)
+                await write.add_stored([(block, stored)], verify=verify, affinity=affinity)
                 try:
-                    await self._write([*self._rows(references), *rows, *write.rows()])
+                    await self._write([*rows, *write.rows()])
                 except NodeError:
                     if store.files.has(block):
                         await store.queue_resync(block)

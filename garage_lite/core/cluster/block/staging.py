@@ -22,6 +22,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
@@ -48,18 +49,23 @@ class StagedBatch:
         self._held = ExitStack()
         self._held.callback(layout.end_write, layout.begin_write())
 
-    async def add(self, blocks: Sequence[NewBlock], *, compress: bool, sync: bool) -> None:
+    async def add(
+        self, blocks: Sequence[NewBlock], *, compress: bool, sync: bool, affinity: Affinity | None
+    ) -> None:
         """Write the blocks, after which their buffers are free. Raises DiskFull, StorageFailed."""
         await self._lease(blocks)
         plain = [(block.hash, block.parts) for block in blocks]
-        await self._write.add(plain, compress=compress, sync=sync)
+        await self._write.add(plain, compress=compress, sync=sync, affinity=affinity)
 
     async def add_stored(
         self, block: BlockHash, stored: StoredBlock, rows: Sequence[Update], *, verify: bool
     ) -> None:
         """Like `add`, for a block in stored form. With `verify`, also raises BlockCorrupt."""
         await self._lease([NewBlock(block, stored.buffers, rows)])
-        await self._write.add_stored([(block, stored)], verify=verify, sync=False)
+        affinity = self._store.affinity_of_rows(rows)
+        await self._write.add_stored(
+            [(block, stored)], verify=verify, sync=False, affinity=affinity
+        )
 
     async def _lease(self, blocks: Sequence[NewBlock]) -> None:
         store = self._store

@@ -1,7 +1,8 @@
 """The data directories, and blocks in them. It knows nothing of references, peers or clients.
 
 context      the options, threads, counters and cache of the store (`core/disk/pack/store.py`)
-blocking_io  reading, verifying and compressing a block, and choosing its directory
+blocking_io  reading, verifying and compressing a block
+disk_choice  choosing the directory of new blocks, and another one if a write fails
 writes       the interface for storing blocks together with their rows
 jobs         running blocking jobs, and translating their errors
 directories  opening the data directories, also when a missing disk returns

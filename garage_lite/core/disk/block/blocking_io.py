@@ -26,7 +26,7 @@ from garage_lite.core.block.format import (
 from garage_lite.core.block.pack_format import STORED_BYTES_MAX, Location, pack_path
 from garage_lite.core.block.placement import Placement
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.errors import BlockCorrupt, DiskFull, StorageFailed
+from garage_lite.core.errors import BlockCorrupt, StorageFailed
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer, File, Files, OpenMode
@@ -194,33 +194,3 @@ class BlockIo:
             self.expand(block, stored)
         elif not matches(block, stored.buffers):
             raise BlockCorrupt(f"the content received for block {block.hex()} does not match it")
-
-    def check_room(self, size: int = 0) -> None:
-        """Raise DiskFull if no directory that takes blocks has room for `size` bytes."""
-        usable = [each for each in self.directories.values() if each.writable and each.mounted()]
-        if usable and not any(each.has_room(size) for each in usable):
-            raise DiskFull(f"disk full: {usable[0].path} has only its reserved space left")
-
-    def is_low(self) -> bool:
-        """Return whether a directory that takes blocks is short of space."""
-        return any(each.writable and each.is_low() for each in self.directories.values())
-
-    def choose_directory(self, block: BlockHash, size: int) -> BlockDirectory:
-        """Return the directory for a new block: its home, or another one while the home is full."""
-        full: BlockDirectory | None = None
-        broken: str | None = None
-        for id in self.placement.search_order(block, self.directories):
-            directory = self.directories[id]
-            if directory.read_only:
-                continue
-            if directory.failed is not None:
-                broken = directory.failed
-            elif not directory.mounted():
-                broken = f"the data of {directory.path} is missing; is its disk mounted?"
-            elif directory.has_room(size):
-                return directory
-            else:
-                full = directory
-        if full is not None:
-            raise DiskFull(f"disk full: {full.path} has only its reserved space left")
-        raise StorageFailed(broken or "no data directory is writable")

@@ -20,6 +20,7 @@ from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockIo
 from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.block.disk_choice import DiskChoice
 from garage_lite.core.disk.block.jobs import DiskJobs, run_job, timed
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.monitor import DISK_ERRNOS, SmallState
@@ -132,10 +133,9 @@ class BlockContext:
         first, *others = self._jobs.values()
         self._jobs[None] = jobs(*io.directories.values()) if others else first
         self.writers = self.writers_of(None)
-        self.space = StorageSpace(
-            state, options.node[:16], used_bytes, lambda: self.read(io.is_low)
-        )
-        self.space.check_disks = lambda: self.read(partial(io.check_room, BLOCK_BYTES + PAGE_BYTES))
+        self.choice = DiskChoice(io, self.read)
+        self.space = StorageSpace(state, options.node[:16], used_bytes, self.choice.is_low)
+        self.space.check_disks = partial(self.choice.check_room, BLOCK_BYTES + PAGE_BYTES)
 
     async def close(self) -> None:
         """Wait for the jobs in flight, except on a disk that is not responding."""

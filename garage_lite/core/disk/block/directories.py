@@ -54,8 +54,8 @@ from garage_lite.core.disk.monitor import (
     SmallState,
 )
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.errors import DataDirError, DiskUnavailable
-from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
+from garage_lite.core.errors import DataDirError, DiskFull, DiskUnavailable, NodeError
+from garage_lite.core.health.disks import MAY_TAKE_WRITES, DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
 
@@ -74,6 +74,7 @@ _OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
+_WRITABLE: Final = MAY_TAKE_WRITES - {DiskState.READ_ONLY}
 _NOT_ALLOWED = {errno.EACCES, errno.EPERM}
 
 
@@ -94,8 +95,6 @@ class BlockDirectory:
         self.capacity = directory.capacity
         self.reserve_bytes = reserve or 0
         self.keeps_partial_extents = False
-        self.failed: str | None = None
-        """Reason why the directory accepts no more blocks until the node restarts, or None."""
         self.openings = 0
         """How often the directory has been opened. What is cached about it ends with each time."""
         self._reserve = reserve
@@ -105,8 +104,26 @@ class BlockDirectory:
         self._unmonitored = disks.files
 
     @property
+    def weight(self) -> int:
+        """Its share of the new blocks."""
+        return 0 if self.read_only else self.capacity or 1
+
+    @property
     def writable(self) -> bool:
-        return not self.read_only and self.failed is None and not self.disk.is_closed
+        """Whether its files may be changed or removed. This asks only the disk's state."""
+        return not (self.read_only or self.disk.is_closed) and self.disk.state in _WRITABLE
+
+    def check_writable(self) -> None:
+        if not self.writable:
+            raise DiskUnavailable(f"no data can be written to {self.path} now")
+
+    def note_failed_write(self, error: OSError, folder: str) -> None:
+        """Record a failed write. The disk's test writes then go to its folder, because the others
+        may have another owner or mode, or be on another disk of a pool."""
+        self.disk.note_failed_write(error)
+        with suppress(OSError):
+            if self.files.exists(f"{self.path}/{folder}"):
+                self.disk.probe_path = f"{self.path}/{folder}/{_PROBE}"
 
     @property
     def is_emptied(self) -> bool:
@@ -136,9 +153,22 @@ class BlockDirectory:
         """Raise StorageFailed if the disk is missing or hangs, so that no block is reported
         missing. An emptied directory has none."""
         if not self.has_own_marker() and not self.is_emptied:
-            if self.disk.state is DiskState.NOT_RESPONDING:
-                raise self.disk.not_responding()
-            raise DiskUnavailable(f"the data of {self.path} is missing; is its disk mounted?")
+            raise self.missing_error()
+
+    def missing_error(self) -> NodeError:
+        if self.disk.state is DiskState.NOT_RESPONDING:
+            return self.disk.not_responding()
+        return DiskUnavailable(f"the data of {self.path} is missing; is its disk mounted?")
+
+    def full_error(self) -> DiskFull:
+        return DiskFull(f"disk full: {self.path} has only its reserved space left")
+
+    def check_room(self, size: int) -> None:
+        """Raise DiskUnavailable if the disk is unmounted, and DiskFull unless `size` bytes fit."""
+        if not self.mounted():
+            raise self.missing_error()
+        if not self.has_room(size):
+            raise self.full_error()
 
     def allow_packs(self) -> None:
         """Raise the marker's format durably, now or when the disk returns. Raises OSError."""

@@ -178,7 +178,7 @@ class SingleFileIo:
             pass
         else:
             return False
-        if copy.directory.read_only:
+        if not copy.directory.writable:
             return False
         quarantined = BlockCopy(copy.directory, copy.name._replace(corrupted=True))
         with self.changing(copy, quarantined):

@@ -19,10 +19,12 @@ from itertools import count
 from typing import Final
 
 from garage_lite.core.block.format import BlockName, StoredBlock, leaf_of, leaf_path
+from garage_lite.core.block.placement import slice_of
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import TEMPORARY, BlockDirectory
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.file_io import UnsyncedChange
 from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.jobs import timed
@@ -33,6 +35,7 @@ from garage_lite.core.disk.block.writes import (
     StoredBlocks,
 )
 from garage_lite.core.errors import DiskFull
+from garage_lite.core.health.disks import Cause
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer, OpenMode
 from garage_lite.core.table.schema import Update
@@ -43,12 +46,17 @@ CACHED_FILES_MAX: Final = 32
 """Number of newly written files left in the page cache, since uploads are often read back at
 once."""
 
-_Put = tuple[BlockHash, int, Callable[[], UnsyncedChange]]
-"""A block, its size as given, and the blocking function that stores it."""
+_DISTRUSTED: Final = frozenset(Cause) - {Cause.NO_SPACE, Cause.READ_ONLY, Cause.SMART}
+
+_Put = tuple[BlockHash, int, Callable[[], StoredBlock]]
+"""A block, its size as given, and the blocking function that returns its stored form."""
 
 
 class SingleFileWriter(BlockWrite):
-    """Each file is durable and part of the store at once, so all writes share one instance."""
+    """Each file is durable and part of the store at once, so all writes share one instance.
+
+    Files are placed by their hashes, where lookups expect them, so an affinity is ignored.
+    """
 
     def __init__(self, context: BlockContext, single: SingleFiles) -> None:
         self._context = context
@@ -56,31 +64,42 @@ class SingleFileWriter(BlockWrite):
         self._io = context.io
         self._files = context.io.files
         self._serial = count()
-        self._cached: deque[str] = deque()
+        self._cached = {each: deque[str]() for each in context.io.directories.values()}
         """Paths of recently written files, oldest first."""
 
-    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
-        puts: list[_Put] = []
-        for block, parts in blocks:
-            size, prepare = (
-                sum(map(len, parts)),
-                partial(self._io.prepare, parts, compress=compress),
-            )
-            puts.append((block, size, partial(self._put, block, size, prepare)))
-        if self._context.space.fits(BATCH_ROOM_FACTOR * _needed_bytes(puts)):
-            await self._store(puts, " or a later one of its upload")
-        else:
+    async def add(
+        self,
+        blocks: PlainBlocks,
+        *,
+        compress: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
+        puts: list[_Put] = [
+            (block, sum(map(len, parts)), partial(self._io.prepare, parts, compress=compress))
+            for block, parts in blocks
+        ]
+        context = self._context
+        if context.choice.has_choice or not context.space.fits(
+            BATCH_ROOM_FACTOR * _needed_bytes(puts)
+        ):
             for put in puts:
                 await self._store([put])
+        else:
+            await self._store(puts, " or a later one of its upload")
 
-    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
-        def put(block: BlockHash, stored: StoredBlock) -> UnsyncedChange:
-            if verify:
-                self._io.verify(block, stored)
-            return self._put(block, stored.size, lambda: stored)
-
+    async def add_stored(
+        self,
+        blocks: StoredBlocks,
+        *,
+        verify: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
         for block, stored in blocks:
-            await self._store([(block, stored.size, partial(put, block, stored))])
+            if verify:
+                await self._context.compute(partial(self._io.verify, block, stored))
+            await self._store([(block, stored.size, partial(StoredBlock, *stored))])
 
     async def sync(self) -> None:
         return
@@ -95,23 +114,44 @@ class SingleFileWriter(BlockWrite):
         """Store blocks with one round of syncs. After an error, some may exist unsynced."""
         context, space = self._context, self._context.space
         first, needed = puts[0][0], _needed_bytes(puts)
-        distinct = {block: put for block, _, put in puts}
+        distinct = {put[0]: put for put in puts}
+        what = f"block {first.hex()}{others} was not stored"
         with timed(context.write_times, "block write", len(puts)):
             async with self._single.locks.hold(*distinct):
                 if not space.fits(needed) and not self._single.is_stored(first):
                     raise space.limit_error()
                 try:
                     with space.reserve(needed):
-                        done = await context.write(
-                            lambda: [put() for put in distinct.values()],
-                            f"block {first.hex()}{others} was not stored",
-                        )
+                        new = await self._without_good_copy(list(distinct.values()), what)
+                        attempt = partial(self._store_in, puts=new, what=what)
+                        if new:
+                            await context.choice.write(Affinity(slice_of(first)), attempt)
                 except DiskFull as error:
                     raise space.disk_error(error.message) from error
-                await self._single.sync_changes(done)
         context.unreadable.difference_update(distinct)
         context.counts.written += len(puts)
-        context.counts.stored_bytes += sum(change.stored_bytes for change in done)
+
+    async def _without_good_copy(self, puts: list[_Put], what: str) -> list[_Put]:
+        """Return the blocks that must be written. The good files of the others are synced."""
+        for directory in self._io.directories.values():
+            if puts and self._is_trusted(directory):
+                job = partial(self._good_copies, directory, [block for block, _, _ in puts])
+                good = await self._context.write(job, what, directory)
+                await self._single.sync_changes(self._unsynced(directory, each, 0) for each in good)
+                puts = [put for put in puts if put[0] not in good]
+        return puts
+
+    def _is_trusted(self, directory: BlockDirectory) -> bool:
+        """After an error, a name may be in the cache alone, and a second sync would not tell."""
+        disk = directory.disk
+        if self._context.choice.has_choice and disk.is_slow:
+            return False
+        return _DISTRUSTED.isdisjoint(disk.health.causes)
+
+    async def _store_in(self, directory: BlockDirectory, puts: Sequence[_Put], what: str) -> None:
+        done = await self._context.write(partial(self._put_all, directory, puts), what, directory)
+        await self._single.sync_changes(done)
+        self._context.counts.stored_bytes += sum(change.stored_bytes for change in done)
 
     async def move(self, copy: BlockCopy, home: BlockDirectory) -> bool:
         """Implement `move_home` for a misplaced file."""
@@ -143,22 +183,23 @@ class SingleFileWriter(BlockWrite):
             return False
         return self._write(BlockCopy(home, copy.name), self._io.read_stored(copy).buffers)
 
-    def _put(
-        self, block: BlockHash, size: int, prepare: Callable[[], StoredBlock]
-    ) -> UnsyncedChange:
-        """Ensure that a good, synced copy exists. The caller must still sync its directories."""
-        present = self._good_copy(block)
-        if present is not None:
-            return self._unsynced(present.directory, block, 0)
-        directory = self._io.choose_directory(block, size)
-        stored = prepare()
-        return self._write(
-            BlockCopy(directory, BlockName(block, stored.compressed)), stored.buffers
-        )
+    def _put_all(self, directory: BlockDirectory, puts: Sequence[_Put]) -> list[UnsyncedChange]:
+        """Write and sync the files. The caller must still sync their directories."""
+        changes = []
+        for block, size, prepare in puts:
+            directory.check_room(size)
+            stored = prepare()
+            copy = BlockCopy(directory, BlockName(block, stored.compressed))
+            changes.append(self._write(copy, stored.buffers))
+        return changes
 
     def _write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
         """Write the stored bytes to a temporary file and rename it into place."""
-        change = self._write_and_rename(copy, buffers)
+        try:
+            change = self._write_and_rename(copy, buffers)
+        except OSError as error:
+            copy.directory.note_failed_write(error, TEMPORARY)
+            raise
         copy.directory.disk.note_write()
         return change
 
@@ -180,10 +221,10 @@ class SingleFileWriter(BlockWrite):
             self._discard(temporary)
             raise
         if self._io.fsync:
-            self._keep_cached(copy.path)
+            self._keep_cached(copy)
         return self._unsynced(copy.directory, block, sum(len(buffer) for buffer in buffers))
 
-    def _keep_cached(self, path: str) -> None:
+    def _keep_cached(self, copy: BlockCopy) -> None:
         """Keep only the last few written files in the page cache.
 
         Otherwise a backup would fill the memory of a small board with data that is unlikely to be
@@ -194,10 +235,11 @@ class SingleFileWriter(BlockWrite):
         at 0.5 to 1.2 CPU-s/GB with this eviction and 1.8 to 3.2 without. In exchange, a block that
         is first read after its eviction comes from the disk, which costs 0.2 CPU-s/GB.
         """
-        self._cached.append(path)
-        if len(self._cached) > CACHED_FILES_MAX:
+        cached = self._cached[copy.directory]
+        cached.append(copy.path)
+        if len(cached) > CACHED_FILES_MAX // len(self._cached):
             with suppress(OSError):  # only a hint, and the file may have been deleted
-                self._files.uncache(self._cached.popleft())
+                self._files.uncache(cached.popleft())
 
     def _discard(self, temporary: str) -> None:
         try:
@@ -215,22 +257,24 @@ class SingleFileWriter(BlockWrite):
         ]
         return UnsyncedChange(directory, paths, leaf, stored)
 
-    def _good_copy(self, block: BlockHash) -> BlockCopy | None:
-        """Return a copy that has just been read, verified and synced, or None. Quarantine corrupt
-        copies."""
-        for copy in self._single.io.copies(block):
-            if copy.directory.failed is not None:
-                continue
+    def _good_copies(
+        self, directory: BlockDirectory, blocks: Sequence[BlockHash]
+    ) -> list[BlockHash]:
+        return [block for block in blocks if self._has_good_copy(directory, block)]
+
+    def _has_good_copy(self, directory: BlockDirectory, block: BlockHash) -> bool:
+        """Return whether a file has just been verified and synced. Quarantine corrupt ones."""
+        for is_compressed in (False, True):
+            copy = BlockCopy(directory, BlockName(block, is_compressed))
             try:
                 self._io.read_stored(copy, sync=self._io.fsync)
             except CorruptCopy:
                 self._single.io.quarantine(copy)
             except OSError:
-                # The copy cannot be read or synced, so the new write replaces it.
-                continue
+                continue  # It is missing, or the new write replaces it.
             else:
-                return copy
-        return None
+                return True
+        return False
 
 
 def _needed_bytes(puts: Sequence[_Put]) -> int:

@@ -29,7 +29,7 @@ from garage_lite.core.errors import (
     NodeError,
     StorageFailed,
 )
-from garage_lite.core.health.disks import DiskState
+from garage_lite.core.health.disks import Cause, DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
 
@@ -121,7 +121,7 @@ class SingleFiles:
                 self._context.unreadable.discard(block)
                 return content
             except CorruptCopy as error:
-                if await self.quarantine(error.copy) or error.copy.directory.read_only:
+                if await self.quarantine(error.copy) or not error.copy.directory.writable:
                     bad.append(error.copy)
             except NodeError as error:
                 if bad and not isinstance(error, DiskUnavailable):
@@ -165,14 +165,16 @@ class SingleFiles:
             del failure  # it would keep the callers and their blocks in a cycle
 
     async def delete(self, block: BlockHash) -> None:
-        """Durably delete every file of this block, except those in read-only directories."""
+        """Durably delete every file of this block, except those in directories that are
+        configured as read-only or are being emptied."""
         context = self._context
         context.small_cache.drop(block)
         async with self.locks.hold(block):
             present = self.is_stored(block)
             for directory in context.io.used_directories:
                 is_ready = context.is_available(directory) and not self._is_hung(directory)
-                if not directory.read_only and (self.may_exist or is_ready):
+                is_kept = directory.read_only or Cause.EMPTYING in directory.disk.health.causes
+                if not is_kept and (self.may_exist or is_ready):
                     job = partial(self.io.remove_all, block, directory)
                     what = f"block {block.hex()} was not deleted"
                     await self.sync_changes(await context.write(job, what, directory))
@@ -217,7 +219,7 @@ class SingleFiles:
             quarantined = await self.quarantine(copy)
             return (
                 FileCheckResult.CORRUPT
-                if quarantined or copy.directory.read_only
+                if quarantined or not copy.directory.writable
                 else FileCheckResult.GOOD
             )
         except StorageFailed as error:
@@ -230,7 +232,7 @@ class SingleFiles:
 
     async def _check_quarantined(self, copy: BlockCopy) -> FileCheckResult:
         block = copy.name.block
-        if copy.directory.read_only:
+        if not copy.directory.writable:
             return FileCheckResult.QUARANTINED
         async with self.locks.hold(block):
             if self.is_stored(block):
@@ -261,8 +263,7 @@ class SingleFiles:
         return quarantined
 
     async def sync_changes(self, changes: Iterable[UnsyncedChange]) -> None:
-        """Sync the changed directories. A data directory whose sync fails accepts no more
-        blocks."""
+        """Sync the changed directories. Raises DiskFull, StorageFailed."""
         by_directory: dict[bytes, list[UnsyncedChange]] = {}
         for change in changes:
             by_directory.setdefault(change.directory.id, []).append(change)
@@ -271,11 +272,9 @@ class SingleFiles:
             try:
                 await self._sync_change(change)
             except OSError as error:
-                change.directory.failed = f"{change.directory.path} failed: {error.strerror}"
-                log.error("%s; no more blocks are written to it", change.directory.failed)
-                raise storage_error(
-                    error, f"{change.directory.path} could not be synced"
-                ) from error
+                change.directory.disk.note_failed_write(error)
+                what = f"{change.directory.path} could not be synced"
+                raise storage_error(error, what) from error
             for each in group:
                 if each.paths and not each.is_removal:
                     self.io.leaves[each.directory].mark_durable(each.leaf)

@@ -22,7 +22,7 @@ from garage_lite.core.block.space import (
     is_worth_compacting,
 )
 from garage_lite.core.disk.monitor import SmallState
-from garage_lite.core.errors import DiskFull, InvalidArgument
+from garage_lite.core.errors import DiskFull, DiskUnavailable, InvalidArgument
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import wait_for_event
 
@@ -57,8 +57,8 @@ class StorageSpace:
         self.metadata_bytes: Callable[[], int] = lambda: 0
         self.metadata_has_room: Callable[[int], bool] = lambda size: True
         """Returns whether a block of this size leaves the metadata the room that it needs."""
-        self.check_disks: Callable[[], Awaitable[None]] | None = None
-        """Raises DiskFull if no data directory has room for a block."""
+        self.check_disks: Callable[[], Awaitable[object]] | None = None
+        """Raises DiskFull or DiskUnavailable if no data directory can take a block."""
         self.deleted_count = 0
         """Objects and K2V items deleted under a limit since the metadata was last compacted."""
         self.has_old_peers: Callable[[], bool] = lambda: False
@@ -143,6 +143,8 @@ class StorageSpace:
                 await self.check_disks()
         except DiskFull as error:
             return error.message
+        except DiskUnavailable:
+            return None  # It is not space that is lacking. The disk's state says what is.
         return None
 
     def limit_error(self) -> DiskFull:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Final, Protocol, Self
 
 from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
@@ -33,11 +34,29 @@ class BlockWrite(Protocol):
     must be closed without committing its rows.
     """
 
-    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
-        """Write blocks whose hashes the caller has just computed, and then `sync` if asked."""
+    async def add(
+        self,
+        blocks: PlainBlocks,
+        *,
+        compress: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
+        """Write blocks whose hashes the caller has just computed, and then `sync` if asked.
+
+        They go to the disk of `affinity`, or else to one that follows from their hashes. If that
+        disk fails before this returns, they go to another one.
+        """
         ...
 
-    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
+    async def add_stored(
+        self,
+        blocks: StoredBlocks,
+        *,
+        verify: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
         """Like `add`, for blocks in stored form. With `verify`, also raises BlockCorrupt."""
         ...
 

@@ -1,10 +1,14 @@
 """Appends records to one open pack per data directory, with group commit.
 
-One thread job runs at a time. It appends the records of all writers that arrived during the
-previous job, and then syncs once for all of them.
+Each directory has its own queue, so a disk that hangs holds up only its own writers. One thread job
+of a queue runs at a time. It appends the records of all writers that arrived during the previous
+job, and then syncs once for all of them.
 
 A failed sync is never retried, because the kernel may have dropped the pages. Every record that was
 not synced before fails, and the next record starts a new pack.
+
+On a pool of disks such as mergerfs, a file can't grow beyond its disk, but a new file goes to
+another one. After ENOSPC, one new pack is therefore tried if the file system reports room.
 
 btrfs makes one extent of all that is written back together, and frees it only as a whole. There,
 writeback is started after each large record or run of small ones. Deleting a large record then
@@ -18,7 +22,6 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import Executor
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -27,6 +30,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import (
     FOLDER,
+    HEADER_BYTES,
     ID_BYTES,
     PACK_RECORDS_MAX,
     Location,
@@ -37,6 +41,7 @@ from garage_lite.core.block.pack_format import (
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.block.jobs import DiskJobs, not_responding
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
@@ -104,56 +109,86 @@ class _Job(NamedTuple):
     done: asyncio.Future[None]
 
 
+@dataclass(eq=False, slots=True)
+class _Queue:
+    """The jobs and the open packs of one directory."""
+
+    directory: BlockDirectory
+    jobs: DiskJobs
+    waiting: list[_Job] = field(default_factory=list)
+    """Bounded by the writers' memory budgets."""
+    is_running: bool = False
+    active: OpenPack | None = None
+    """The pack that takes new records."""
+    unsynced: list[OpenPack] = field(default_factory=list)
+    has_appended: bool = False
+    """Whether the last append succeeded, so that a sync shows that the disk takes writes."""
+    cached: deque[tuple[str, int, int]] = field(default_factory=deque)
+    cached_bytes: int = 0
+
+
 class PackAppender:
     """The writer of all packs of a node."""
 
     def __init__(
-        self, io: PackIo, entropy: Entropy, pool: Executor, *, fsync: bool, pack_bytes: int
+        self,
+        io: PackIo,
+        entropy: Entropy,
+        jobs_of: Callable[[BlockDirectory], DiskJobs],
+        *,
+        fsync: bool,
+        pack_bytes: int,
     ) -> None:
         self.open_packs: dict[bytes, OpenPack] = {}
         self.pack_bytes = pack_bytes
         self._io = io
         self._files = io.files
         self._entropy = entropy
-        self._pool = pool
         self._fsync = fsync
-        self._active: dict[bytes, OpenPack] = {}
-        """The pack that takes new records, by directory id."""
-        self._unsynced: list[OpenPack] = []
+        self._queues = {each: _Queue(each, jobs_of(each)) for each in io.directories}
         self._with_folder: set[bytes] = set()
         """The ids of the directories whose pack folder is known to be durable."""
-        self._cached: deque[tuple[str, int, int]] = deque()
-        self._cached_bytes = 0
-        self._waiting: list[_Job] = []
-        """Bounded by the writers' memory budgets."""
-        self._is_running = False
 
     # --- on the event loop
 
     def submit(
-        self, run: Callable[[], None], *, sync: bool, durable: bool = False
+        self,
+        directory: BlockDirectory,
+        run: Callable[[], None],
+        *,
+        sync: bool,
+        durable: bool = False,
     ) -> asyncio.Future[None]:
-        """Queue a blocking function that may call `append` or `retire`. Do not cancel the result.
+        """Queue a blocking function that may call `append` or `retire` for this directory.
 
-        With `sync`, each record so far is then either synced or lost, as its pack shows. `durable`
-        overrides `data_fsync = false`.
+        Wait for the result with the directory's `DiskJobs.wait`. With `sync`, each record of the
+        directory so far is then either synced or lost, as its pack shows. `durable` overrides
+        `data_fsync = false`. Raises DiskUnavailable if the disk is not responding.
         """
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Job(run, sync, durable, done))
-        if not self._is_running:
-            self._is_running = True
-            asyncio.get_running_loop().call_soon(self._start)
+        queue, loop = self._queues[directory], asyncio.get_running_loop()
+        queue.jobs.check_responding()
+        done: asyncio.Future[None] = loop.create_future()
+        queue.waiting.append(_Job(run, sync, durable, done))
+        if not queue.is_running:
+            queue.is_running = True
+            loop.call_soon(self._start, queue)
         return done
 
-    def _start(self) -> None:
-        jobs, self._waiting = self._waiting, []
-        self._is_running = bool(jobs)
+    def _start(self, queue: _Queue) -> None:
+        jobs, queue.waiting = queue.waiting, []
+        if jobs and (disk := queue.jobs.stalled) is not None:
+            while jobs:
+                jobs.pop().done.set_exception(not_responding(disk))
+        queue.is_running = bool(jobs)
         if jobs:
-            running = asyncio.get_running_loop().run_in_executor(self._pool, self._run, jobs)
-            running.add_done_callback(partial(self._finish, jobs))
+            loop = asyncio.get_running_loop()
+            running = loop.run_in_executor(queue.jobs.writers, self._run, queue, jobs)
+            running.add_done_callback(partial(self._finish, queue, jobs))
 
-    def _finish(self, jobs: list[_Job], running: asyncio.Future[list[Exception | None]]) -> None:
-        self._start()
+    def _finish(
+        self, queue: _Queue, jobs: list[_Job], running: asyncio.Future[list[Exception | None]]
+    ) -> None:
+        self._start(queue)
         failure = running.exception()
         errors = [failure] * len(jobs) if failure else running.result()
         for job, error in zip(jobs, errors, strict=True):
@@ -164,10 +199,10 @@ class PackAppender:
 
     # --- in the thread job
 
-    def _run(self, jobs: Sequence[_Job]) -> list[Exception | None]:
+    def _run(self, queue: _Queue, jobs: Sequence[_Job]) -> list[Exception | None]:
         errors = [_error_of(job.run) for job in jobs]
         if any(job.sync for job in jobs):
-            packs, self._unsynced = self._unsynced, []
+            packs, queue.unsynced = queue.unsynced, []
             durable = self._fsync or any(job.durable for job in jobs)
             for pack in packs:
                 self._sync(pack, durable)
@@ -175,8 +210,27 @@ class PackAppender:
 
     def append(self, directory: BlockDirectory, block: BlockHash, stored: StoredBlock) -> Appended:
         """Write a record without syncing it. The caller must `resolve` it. Raises OSError."""
-        pack = self._open(directory)
-        if directory.keeps_partial_extents:
+        queue = self._queues[directory]
+        queue.has_appended = False
+        try:
+            try:
+                appended = self._append(queue, block, stored)
+            except OSError as error:
+                if error.errno not in NO_SPACE_ERRNOS or not directory.has_room(
+                    HEADER_BYTES + stored.size + PAGE_BYTES
+                ):
+                    raise
+                self._abandon_active(queue)
+                appended = self._append(queue, block, stored)
+        except OSError as error:
+            directory.note_failed_write(error, FOLDER)
+            raise
+        queue.has_appended = True
+        return appended
+
+    def _append(self, queue: _Queue, block: BlockHash, stored: StoredBlock) -> Appended:
+        pack = self._open(queue)
+        if pack.directory.keeps_partial_extents:
             self._end_extent(pack, stored.size)
         location = Location(pack.id, pack.size, stored.size, stored.compressed)
         record = PackRecord(block, location)
@@ -190,12 +244,28 @@ class PackAppender:
 
     def retire(self, pack: OpenPack) -> None:
         """Append no more records to a pack."""
-        if self._active.get(pack.directory.id) is pack:
-            del self._active[pack.directory.id]
+        queue = self._queues[pack.directory]
+        if queue.active is pack:
+            queue.active = None
         pack.is_retired = True
 
-    def _open(self, directory: BlockDirectory) -> OpenPack:
-        pack = self._active.get(directory.id)
+    def _abandon_active(self, queue: _Queue) -> None:
+        """Retire the active pack. Remove an empty one, or each refused write would leave one."""
+        pack = queue.active
+        if pack is None:
+            return
+        if pack.records:
+            self.retire(pack)
+            return
+        queue.active = None
+        del self.open_packs[pack.id]
+        if pack.file is not None:
+            queue.unsynced.remove(pack)
+            pack.file.close()
+        self._io.remove(pack.id)
+
+    def _open(self, queue: _Queue) -> OpenPack:
+        directory, pack = queue.directory, queue.active
         if pack is not None and pack.file is None:
             try:
                 pack.file = self._reopen(pack)
@@ -204,7 +274,7 @@ class PackAppender:
                 self.retire(pack)
                 pack = None
             else:
-                self._unsynced.append(pack)
+                queue.unsynced.append(pack)
         if pack is None:
             if directory.id not in self._with_folder:
                 self._files.make_directory(f"{directory.path}/{FOLDER}")
@@ -215,9 +285,9 @@ class PackAppender:
                 self._with_folder.discard(directory.id)
                 raise
             self._io.set_directory(id, directory)
-            pack = self._active[directory.id] = self.open_packs[id] = OpenPack(id, directory)
+            pack = queue.active = self.open_packs[id] = OpenPack(id, directory)
             pack.file = file
-            self._unsynced.append(pack)
+            queue.unsynced.append(pack)
         return pack
 
     def _reopen(self, pack: OpenPack) -> File:
@@ -257,6 +327,7 @@ class PackAppender:
     def _sync(self, pack: OpenPack, durable: bool) -> None:
         if pack.file is None:
             return
+        queue = self._queues[pack.directory]
         try:
             self._pad(pack)
             if durable:
@@ -268,11 +339,14 @@ class PackAppender:
         except OSError as error:
             with self._io.changing(pack.id):
                 self._fail(pack, error)
+            pack.directory.note_failed_write(error, FOLDER)
+            queue.has_appended = False
             return
         if durable and pack.size - pack.synced >= _LARGE_BYTES:
-            self._limit_cache(pack)
+            self._limit_cache(queue, pack)
         pack.synced = pack.size
-        pack.directory.disk.note_write()
+        if queue.has_appended:
+            pack.directory.disk.note_write()
 
     def _sync_name(self, pack: OpenPack) -> None:
         directory = pack.directory
@@ -296,13 +370,13 @@ class PackAppender:
                 log.warning("The pack %s could not be truncated: %s", pack.id.hex(), second)
         pack.file = None
 
-    def _limit_cache(self, pack: OpenPack) -> None:
+    def _limit_cache(self, queue: _Queue, pack: OpenPack) -> None:
         length = pack.size - pack.synced
-        self._cached.append((pack_path(pack.directory.path, pack.id), pack.synced, length))
-        self._cached_bytes += length
-        while self._cached_bytes > CACHED_BYTES_MAX:
-            path, offset, length = self._cached.popleft()
-            self._cached_bytes -= length
+        queue.cached.append((pack_path(pack.directory.path, pack.id), pack.synced, length))
+        queue.cached_bytes += length
+        while queue.cached_bytes > CACHED_BYTES_MAX // len(self._queues):
+            path, offset, length = queue.cached.popleft()
+            queue.cached_bytes -= length
             with suppress(OSError):  # only a hint, and the pack may have been removed
                 self._files.uncache(path, offset, length)
 

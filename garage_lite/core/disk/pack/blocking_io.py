@@ -197,7 +197,7 @@ class PackIo:
     def punch(self, pack: bytes, ranges: Iterable[tuple[int, int]]) -> None:
         """Free the whole pages within each range [start, end), if the file system can."""
         holes = [hole for start, end in ranges if (hole := whole_pages(start, end))[1]]
-        if not holes or self.directory_of(pack).read_only:
+        if not holes or not self.directory_of(pack).writable:
             return
         try:
             file = self.files.open(self.path_of(pack), OpenMode.UPDATE)
@@ -221,7 +221,8 @@ class PackIo:
         self.punch(at.pack, [(at.offset, end)])
 
     def truncate(self, pack: bytes, size: int) -> None:
-        """Cut off what a pack has beyond `size`."""
+        """Cut off what a pack has beyond `size`. Also raises DiskUnavailable."""
+        self.directory_of(pack).check_writable()
         file = self.files.open(self.path_of(pack), OpenMode.UPDATE)
         with closing(file), self.changing(pack):
             if file.size() > size:
@@ -229,7 +230,7 @@ class PackIo:
 
     def sync(self, pack: bytes) -> None:
         """Sync a pack that is not open for appending, unless it is missing or read-only."""
-        if self.directory_of(pack).read_only:
+        if not self.directory_of(pack).writable:
             return
         path = self.path_of(pack)
         with suppress(FileNotFoundError), closing(self.files.open(path, OpenMode.READ)) as file:
@@ -237,6 +238,7 @@ class PackIo:
 
     def remove(self, pack: bytes) -> None:
         """Remove a pack durably, so that its records do not return after a power cut."""
+        self.directory_of(pack).check_writable()
         directory = self.directory_of(pack).path
         with self.changing(pack), suppress(FileNotFoundError):
             self.files.remove(pack_path(directory, pack))

@@ -44,7 +44,7 @@ from garage_lite.core.block.pack_index import garbage_row, location_row, record_
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.jobs import storage_error, wait_for_job
+from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.monitor import DISK_ERRNOS
 from garage_lite.core.disk.pack.appender import OpenPack
 from garage_lite.core.disk.pack.index import (
@@ -162,8 +162,6 @@ class PackCompaction:
         self._lookup = lookup
         self._quarantine = quarantine
         self._workspaces = {each: Workspace(packs.io.files, each) for each in packs.io.directories}
-        self._postponed: set[bytes] = set()
-        """Wasteful packs in directories that can't be changed. They wait for the next start."""
 
     def is_available(self, pack: bytes) -> bool:
         """Return whether a pack's disk is neither missing nor hung."""
@@ -181,7 +179,7 @@ class PackCompaction:
             now_us = self._index.clock.now_us()
             if pack.is_retired and pack.file is None and not pack.unresolved:
                 await self._index.write(seal(pack.id, pack.size, now_us))
-                del open_packs[pack.id]
+                open_packs.pop(pack.id, None)
             elif pack.has_garbage:
                 pack.has_garbage = False
                 await self._index.write([request_compaction(pack.id, now_us)])
@@ -189,14 +187,15 @@ class PackCompaction:
     async def retire(self, packs: Sequence[OpenPack]) -> None:
         """Stop appending to these packs, and seal them as soon as possible."""
         appender = self._packs.appender
-
-        def retire_all() -> None:
-            for pack in packs:
-                appender.retire(pack)
-
-        if packs:
-            await wait_for_job(appender.submit(retire_all, sync=True), "a pack was not closed")
-            await self.update_open_packs()
+        try:
+            for pack in sorted(packs, key=lambda pack: not pack.directory.is_available):
+                await self._packs.context.jobs_of(pack.directory).wait(
+                    appender.submit(pack.directory, partial(appender.retire, pack), sync=True),
+                    "a pack was not closed",
+                )
+        finally:
+            if packs:
+                await self.update_open_packs()
 
     def state_rows(self, pack: bytes) -> list[Change]:
         """Return the rows that keep a rescan from finding records that were deleted in a pack."""
@@ -244,7 +243,6 @@ class PackCompaction:
     def forget_directories(self, directories: Sequence[BlockDirectory]) -> None:
         """Start afresh with directories that have been opened again."""
         self._workspaces |= {each: Workspace(self._io.files, each) for each in directories}
-        self._postponed.clear()
 
     async def restore_workspaces(self) -> None:
         for directory in self.available_directories:
@@ -258,11 +256,10 @@ class PackCompaction:
     ) -> AsyncIterator[None]:
         """Compact a pack if that is worthwhile or `merge` is set, yielding after each short step.
 
-        `request` is the value of its PACK_GARBAGE row, which is removed if it has not changed.
+        `request` is the value of its PACK_GARBAGE row, which is removed if it has not changed. It
+        stays for as long as the pack's directory can't be changed.
         """
-        if self._rescan.protects(pack) or pack in self._postponed:
-            return
-        if (place := self._io.directory_of(pack)).disk.is_closed and not place.is_emptied:
+        if self._rescan.protects(pack) or not self._may_change(pack):
             return
         open_pack = self._packs.appender.open_packs.get(pack)
         live = _Live()
@@ -282,15 +279,12 @@ class PackCompaction:
                 yield
         elif size > (state := self._index.state(pack)).indexed or not state.sealed:
             self._rescan.scan_again([pack])  # it was replaced by a longer copy
-        elif is_due and not directory.writable:
-            self._postponed.add(pack)
-            return
         elif is_due:
             async for _ in self._reclaim(pack, size, live, directory, merge):
                 yield
             if self._must_stop(pack):
                 return
-        elif directory.writable and is_small(size, live.count, self._packs.appender.pack_bytes):
+        elif is_small(size, live.count, self._packs.appender.pack_bytes):
             self.small[pack] = directory
         if request is None and not is_due:
             return
@@ -312,8 +306,13 @@ class PackCompaction:
             return True
         return is_wasteful(occupied, live.size) or is_sparse(size, live.size)
 
+    def _may_change(self, pack: bytes) -> bool:
+        """Return False if the pack is, or may be, in a directory that can't be changed."""
+        return self._io.directory_of(pack).writable
+
     def _must_stop(self, pack: bytes) -> bool:
-        return self.is_held() or self.is_in_doubt() or self._rescan.protects(pack)
+        is_paused = self.is_held() or self.is_in_doubt() or self._rescan.protects(pack)
+        return is_paused or not self._may_change(pack)
 
     async def _reclaim(
         self, pack: bytes, size: int, live: _Live, directory: BlockDirectory, merge: bool

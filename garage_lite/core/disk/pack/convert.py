@@ -53,6 +53,7 @@ async def convert(
         with PackWrite(packs) as write:
             await write.copy(directory, list(new.items()))
             await store.index.write(write.rows())
+        directory.check_writable()
         removed = await packs.run(lambda: [single.io.remove(copy) for copy in done], directory)
         await single.sync_changes(removed)
     for copy in corrupt:

@@ -32,9 +32,11 @@ from garage_lite.core.disk.block.context import (
     FileCheckResult,
 )
 from garage_lite.core.disk.block.directories import BlockDirectory, open_directories, save_placement
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.guarded_files import GuardedFiles
 from garage_lite.core.disk.block.jobs import storage_error, timed
+from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.block.usage import FOLDERS
 from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks
@@ -56,7 +58,7 @@ from garage_lite.core.errors import (
     StorageFailed,
 )
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import BLOCK_BYTES, KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.plurals import format_count
@@ -116,7 +118,7 @@ class PackedBlocks:
             if saved := state.get(name):
                 usage.restore(saved)
         self._appender = PackAppender(
-            io, entropy, context.writers, fsync=options.fsync, pack_bytes=options.pack_bytes
+            io, entropy, context.jobs_of, fsync=options.fsync, pack_bytes=options.pack_bytes
         )
         self.packs = Packs(context, io, index, self._appender, self.has, self._file_write)
         self.rescan = PackRescan(io, index, context.read)
@@ -241,13 +243,20 @@ class PackedBlocks:
             await write.add(blocks, compress=compress)
             await self.index.write(write.rows())
 
-    async def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
+    async def put_stored(
+        self,
+        block: BlockHash,
+        stored: StoredBlock,
+        *,
+        verify: bool,
+        affinity: Affinity | None = None,
+    ) -> None:
         """Like `put_batch`, for a block that came from `prepare` or from another node.
 
         With `verify`, also raises BlockCorrupt.
         """
         with self.begin_write() as write:
-            await write.add_stored([(block, stored)], verify=verify)
+            await write.add_stored([(block, stored)], verify=verify, affinity=affinity)
             await self.index.write(write.rows())
 
     async def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
@@ -257,19 +266,23 @@ class PackedBlocks:
             return self._io.prepare(parts, compress=compress)
         return await self.context.compute(partial(self._io.prepare, parts, compress=compress))
 
-    async def check_room(self) -> None:
-        """Raise DiskFull if no block at all can be stored, so that none is fetched in vain."""
-        if not self.space.fits(2 * PAGE_BYTES):
+    async def check_room(self, size: int = BLOCK_BYTES) -> None:
+        """Raise DiskFull or DiskUnavailable unless blocks of `size` bytes can be stored now, so
+        that none is fetched in vain."""
+        if not self.space.fits(size + 2 * PAGE_BYTES):
             raise self.space.limit_error()
         try:
-            await self.context.read(self._io.check_room)
+            if not self.space.metadata_has_room(size):
+                raise DiskFull(NO_ROOM_FOR_METADATA)
+            await self.context.choice.check_room(size + PAGE_BYTES)
         except DiskFull as error:
             raise self.space.disk_error(error.message) from error
 
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every copy of this block, except files in read-only directories.
 
-        A missing block is not an error. Raises StorageFailed, including when a disk is unmounted.
+        A missing block is not an error. Raises StorageFailed, including when a disk that may have a
+        single file of it is out of order. A record on such a disk is left to compaction.
         """
         await self.single_files.delete(block)
         removed: list[Location] = []
@@ -292,11 +305,13 @@ class PackedBlocks:
     async def _punch(self, at: Location) -> None:
         """Free the space of a record whose location has been removed durably."""
         directory = self._pack_io.directory_of(at.pack)
-        if self.rescan.protects(at.pack) or self.compaction.is_held():
+        if self.rescan.protects(at.pack) or self.compaction.is_held() or not directory.writable:
             return
-        if not self.context.is_available(directory):
-            return  # compaction frees it later
-        await self.packs.run(partial(self._pack_io.punch_record, at), directory)
+        try:
+            await self.packs.run(partial(self._pack_io.punch_record, at), directory)
+        except StorageFailed:
+            if directory.writable:
+                raise
 
     # --- looking up
 

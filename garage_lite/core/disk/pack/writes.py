@@ -6,6 +6,7 @@ are garbage, which compaction reclaims.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -13,10 +14,12 @@ from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
+from garage_lite.core.block.placement import slice_of
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.jobs import storage_error, timed, wait_for_job
+from garage_lite.core.disk.block.disk_choice import Affinity
+from garage_lite.core.disk.block.jobs import storage_error, timed
 from garage_lite.core.disk.block.writes import (
     BATCH_ROOM_FACTOR,
     BlockWrite,
@@ -26,7 +29,13 @@ from garage_lite.core.disk.block.writes import (
 from garage_lite.core.disk.pack.appender import Appended, PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.index import PackIndex, set_location, set_state
-from garage_lite.core.errors import BlockCorrupt, DiskFull, InvariantBroken, StorageFailed
+from garage_lite.core.errors import (
+    BlockCorrupt,
+    DiskFull,
+    DiskUnavailable,
+    InvariantBroken,
+    StorageFailed,
+)
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB
 from garage_lite.core.table.schema import Update
@@ -63,6 +72,8 @@ class _Input(NamedTuple):
     prepare: Callable[[], StoredBlock]
     is_costly: bool = True
     """Whether `prepare` uses zstd. Hashing alone takes about as long as the append."""
+    must_verify: bool = False
+    """Whether `prepare` must be called even if the block is stored already."""
 
 
 class PackWrite(BlockWrite):
@@ -73,7 +84,14 @@ class PackWrite(BlockWrite):
         self._packs = packs
         self._added: set[BlockHash] = set()
 
-    async def add(self, blocks: PlainBlocks, *, compress: bool, sync: bool = True) -> None:
+    async def add(
+        self,
+        blocks: PlainBlocks,
+        *,
+        compress: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
         packs = self._packs
         inputs = []
         for block, parts in blocks:
@@ -82,9 +100,16 @@ class PackWrite(BlockWrite):
             else:
                 prepare = partial(packs.context.io.prepare, parts, compress=compress)
                 inputs.append(_Input(block, sum(map(len, parts)), prepare))
-        await self._add(inputs, sync)
+        await self._add(inputs, sync, affinity)
 
-    async def add_stored(self, blocks: StoredBlocks, *, verify: bool, sync: bool = True) -> None:
+    async def add_stored(
+        self,
+        blocks: StoredBlocks,
+        *,
+        verify: bool,
+        sync: bool = True,
+        affinity: Affinity | None = None,
+    ) -> None:
         packs = self._packs
 
         def checked(block: BlockHash, stored: StoredBlock) -> StoredBlock:
@@ -98,15 +123,16 @@ class PackWrite(BlockWrite):
                 await write.add_stored([(block, stored)], verify=verify)
             else:
                 check = partial(checked, block, stored)
-                inputs.append(_Input(block, stored.size, check, verify and stored.compressed))
-        await self._add(inputs, sync)
+                is_costly = verify and stored.compressed
+                inputs.append(_Input(block, stored.size, check, is_costly, verify))
+        await self._add(inputs, sync, affinity)
 
-    async def _add(self, inputs: Sequence[_Input], sync: bool) -> None:
+    async def _add(self, inputs: Sequence[_Input], sync: bool, affinity: Affinity | None) -> None:
         context = self._packs.context
         needed = sum(each.size + HEADER_BYTES for each in inputs) + PAGE_BYTES
         if len(inputs) > 1 and not context.space.fits(BATCH_ROOM_FACTOR * needed):
             for each in inputs:
-                await self._add([each], sync=False)
+                await self._add([each], False, affinity)
             inputs = []
         if inputs:
             if not context.space.fits(needed) and not self._packs.has(inputs[0].block):
@@ -116,40 +142,59 @@ class PackWrite(BlockWrite):
                     timed(context.write_times, "block write", len(inputs)),
                     context.space.reserve(needed),
                 ):
-                    await self._append(inputs, sync)
+                    await self._append(inputs, sync, affinity)
             except DiskFull as error:
                 raise context.space.disk_error(error.message) from error
             context.counts.written += len(inputs)
         if sync:
             await self.sync()
 
-    async def _append(self, inputs: Sequence[_Input], sync: bool) -> None:
-        packs = self._packs
-        known = [(each, packs.index.location(each.block)) for each in inputs]
-        select: Callable[[], StoredBlocks] = partial(self._select_new, known)
-        if sum(each.size for each, at in known if each.is_costly or at) > SMALL_WRITE_BYTES:
-            select = partial(list, await packs.run(select))
+    async def _append(
+        self, inputs: Sequence[_Input], sync: bool, affinity: Affinity | None
+    ) -> None:
+        context = self._packs.context
+        new = await self._select_new(inputs)
+        if not new:
+            return
+        prepare: Callable[[], StoredBlocks] = partial(_prepared, new)
+        if sum(each.size for each in new if each.is_costly) > SMALL_WRITE_BYTES:
+            prepare = partial(list, await context.compute(prepare))
+        attempt = partial(self._append_to, prepare=prepare, sync=sync)
+        appended = await context.choice.write(affinity or Affinity(slice_of(new[0].block)), attempt)
+        context.counts.stored_bytes += sum(each.record.location.length for each in appended)
 
-        def append() -> None:
-            for block, stored in select():
-                directory = packs.context.io.choose_directory(block, stored.size + HEADER_BYTES)
-                self.appended.append(packs.appender.append(directory, block, stored))
-                packs.context.counts.stored_bytes += stored.size
+    async def _select_new(self, inputs: Sequence[_Input]) -> list[_Input]:
+        """Return the blocks that have no good record yet.
 
-        await wait_for_job(packs.appender.submit(append, sync=sync), _FAILED)
-
-    def _select_new(
-        self, known: Sequence[tuple[_Input, Location | None]]
-    ) -> list[tuple[BlockHash, StoredBlock]]:
-        """Return the stored form of the blocks that have no good record yet. Blocks."""
-        new = []
-        for each, location in known:
-            stored = each.prepare()
+        One on a disk that can't be read counts as new, since the write must not depend on it.
+        """
+        packs, new = self._packs, []
+        known: dict[BlockDirectory, list[tuple[_Input, Location]]] = {}
+        for each in inputs:
             if each.block in self._added:
+                if each.must_verify:
+                    await packs.context.compute(each.prepare)
                 continue
             self._added.add(each.block)
-            if location is None or not is_good(self._packs, PackRecord(each.block, location)):
-                new.append((each.block, stored))
+            if (at := packs.index.location(each.block)) is None:
+                new.append(each)
+            else:
+                known.setdefault(packs.io.directory_of(at.pack), []).append((each, at))
+        for directory, some in known.items():
+            try:
+                new += await packs.context.read(partial(self._without_good, some), directory)
+            except DiskUnavailable:
+                new += [each for each, _ in some]
+        return new
+
+    def _without_good(self, known: Sequence[tuple[_Input, Location]]) -> list[_Input]:
+        """Return the blocks whose records are not good. Blocks."""
+        new = []
+        for each, location in known:
+            if not is_good(self._packs, PackRecord(each.block, location)):
+                new.append(each)
+            elif each.must_verify:
+                each.prepare()
         return new
 
     async def copy(self, directory: BlockDirectory, blocks: StoredBlocks) -> None:
@@ -157,25 +202,45 @@ class PackWrite(BlockWrite):
 
         This may use the directory's reserve and exceed the storage limit.
         """
-        appender = self._packs.appender
-
-        def append() -> None:
-            directory.check_mounted()
-            for block, stored in blocks:
-                self.appended.append(appender.append(directory, block, stored))
-
-        await wait_for_job(appender.submit(append, sync=True, durable=True), _FAILED)
+        directory.check_writable()
+        await self._append_to(directory, partial(list, blocks), sync=True, is_copy=True)
         await self.sync()
 
+    async def _append_to(
+        self,
+        directory: BlockDirectory,
+        prepare: Callable[[], StoredBlocks],
+        *,
+        sync: bool,
+        is_copy: bool = False,
+    ) -> list[Appended]:
+        """Add all of the blocks to this write, or none. With `sync`, they are durable."""
+        packs, attempt = self._packs, _Attempt(prepare)
+        job = partial(attempt.run, packs.appender, directory, is_copy)
+        done = packs.appender.submit(directory, job, sync=sync, durable=is_copy)
+        try:
+            await packs.context.jobs_of(directory).wait(done, _FAILED)
+            if sync:
+                _check_synced(attempt.appended)
+        except BaseException:
+            attempt.abandon(done)
+            raise
+        finally:
+            del done  # see `wait_for_job`
+        self.appended += attempt.appended
+        return attempt.appended
+
     async def sync(self) -> None:
-        if any(each.pack.error is None for each in self._unsynced()):
-            await wait_for_job(self._packs.appender.submit(lambda: None, sync=True), _FAILED)
-        for each in self._unsynced():
-            assert each.pack.error is not None
-            error = storage_error(each.pack.error, _FAILED)
-            if isinstance(error, DiskFull):
-                error = self._packs.context.space.disk_error(error.message)
-            raise error from each.pack.error
+        packs = self._packs
+        waiting = (each.pack for each in self._unsynced() if each.pack.error is None)
+        for directory in dict.fromkeys(pack.directory for pack in waiting):
+            await packs.context.jobs_of(directory).wait(
+                packs.appender.submit(directory, lambda: None, sync=True), _FAILED
+            )
+        try:
+            _check_synced(self.appended)
+        except DiskFull as error:
+            raise packs.context.space.disk_error(error.message) from error
 
     def _unsynced(self) -> list[Appended]:
         return [each for each in self.appended if each.record.location.end > each.pack.synced]
@@ -204,6 +269,47 @@ class PackWrite(BlockWrite):
                 self._packs.context.unreadable.discard(block)
             each.resolve()
         self.appended = []
+
+
+class _Attempt:
+    """The appends of some blocks to one directory. Its job may outlive the wait for a hung disk."""
+
+    def __init__(self, prepare: Callable[[], StoredBlocks]) -> None:
+        self.appended: list[Appended] = []
+        self._prepare = prepare
+
+    def run(self, appender: PackAppender, directory: BlockDirectory, is_copy: bool) -> None:
+        blocks = self._prepare()
+        if is_copy:
+            directory.check_mounted()
+        else:
+            directory.check_room(sum(stored.size + HEADER_BYTES for _, stored in blocks))
+        for block, stored in blocks:
+            self.appended.append(appender.append(directory, block, stored))
+
+    def abandon(self, job: asyncio.Future[None]) -> None:
+        """Release the blocks, and leave the records to compaction once the job has ended."""
+        self._prepare = list
+        if not job.done():
+            job.add_done_callback(self.abandon)
+            return
+        for each in self.appended:
+            each.pack.has_garbage = True
+            each.resolve()
+
+
+def _prepared(inputs: Sequence[_Input]) -> StoredBlocks:
+    return [(each.block, each.prepare()) for each in inputs]
+
+
+def _check_synced(appended: Sequence[Appended]) -> None:
+    """After a sync, raise DiskFull or DiskUnavailable if it has lost one of the records."""
+    for record, pack in appended:
+        if record.location.end > pack.synced:
+            assert pack.error is not None
+            error = storage_error(pack.error, _FAILED)
+            kind = DiskFull if isinstance(error, DiskFull) else DiskUnavailable
+            raise kind(error.message) from pack.error
 
 
 def is_good(packs: Packs, record: PackRecord) -> bool:

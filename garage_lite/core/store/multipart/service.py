@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.core.block.placement import in_slice_of
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import (
@@ -308,14 +309,17 @@ class Uploads:
         reservation: Reservation | None = None,
     ) -> UploadPart:
         bucket, upload_id = request.bucket.id, request.upload_id
-        data = DataId(self._storage.entropy.token(VERSION_ID_BYTES))
+        data = DataId(in_slice_of(upload_id, self._storage.entropy.token(VERSION_ID_BYTES)))
         encryption = upload.meta.encryption
         cipher = await _part_cipher(self._storage, encryption, request.customer_key, data)
         algorithm = upload.checksum_algorithm
         body, checksum = request.body, None
         digests = {algorithm} if algorithm else set()
         wanted = digests if isinstance(body, SharedRange) else body.digests | digests
-        async with self._storage.data_writer(bucket, data, wanted, cipher) as writer:
+        size = None if isinstance(body, SharedRange) else body.size
+        async with self._storage.data_writer(
+            bucket, data, wanted, cipher, size=size, upload=upload_id
+        ) as writer:
             if isinstance(body, SharedRange):
                 assert cipher is None, "shared blocks are not encrypted"
                 results = await body.fill(writer, digests)

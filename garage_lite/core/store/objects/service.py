@@ -160,7 +160,9 @@ class Objects:
         prefix = object_prefix(request.bucket.id, request.key)
         async with (
             self._tables.prefetch_clock(prefix) as above,
-            self._storage.data_writer(request.bucket.id, data, body.digests, cipher) as writer,
+            self._storage.data_writer(
+                request.bucket.id, data, body.digests, cipher, size=body.size
+            ) as writer,
         ):
             for chunk in chunks:
                 await writer.add(chunk)

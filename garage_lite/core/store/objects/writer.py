@@ -46,9 +46,10 @@ from garage_lite.core.cluster.block.sender import StagedPut
 from garage_lite.core.cluster.block.staging import NewBlock, StagedBatch, commit_batches
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
+from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
-from garage_lite.core.ids import BucketId, DataId, NodeId
+from garage_lite.core.ids import BucketId, DataId, NodeId, VersionId
 from garage_lite.core.limits import (
     BLOCK_BYTES,
     BLOCKS_IN_FLIGHT_PER_REQUEST,
@@ -150,9 +151,17 @@ class Storage:
         data: DataId,
         digests: Iterable[DigestSpec] = (),
         cipher: SseCipher | None = None,
+        *,
+        size: int | None = None,
+        upload: VersionId | None = None,
     ) -> DataWriter:
-        """Return a writer for `data` that computes the MD5 and `digests` of the plaintext."""
-        return DataWriter(self, bucket, data, MultiDigest({MD5, *digests}), cipher)
+        """Return a writer for `data` that computes the MD5 and `digests` of the plaintext.
+
+        The expected `size`, and the multipart `upload` of a part, help to choose its disk.
+        """
+        choice = self.blocks.store.files.context.choice
+        affinity = choice.affinity(upload or data, size, is_kept=upload is not None)
+        return DataWriter(self, bucket, data, MultiDigest({MD5, *digests}), cipher, affinity)
 
     async def wait_for_cleanups(self) -> None:
         """Wait until every failed write has been handed to its cascade."""
@@ -176,6 +185,7 @@ class DataWriter:
         data: DataId,
         digests: MultiDigest,
         cipher: SseCipher | None,
+        affinity: Affinity | None,
     ) -> None:
         self.data = data
         self.over_limit = False
@@ -184,6 +194,7 @@ class DataWriter:
         self._bucket = bucket
         self._digests = digests
         self._cipher = cipher
+        self._affinity = affinity
         self._chunker = Chunker(storage.options.block_bytes)
         self._reservation = storage.budget.reservation(self._cut)
         self._offset = 0
@@ -591,7 +602,7 @@ class DataWriter:
         in flight."""
         try:
             blocks = await self._hash(batch)
-            await staged.add(blocks, compress=self._compress, sync=is_last)
+            await staged.add(blocks, compress=self._compress, sync=is_last, affinity=self._affinity)
         finally:
             self._storage.budget.release_detached(borrowed)
         self._staged.append(staged)

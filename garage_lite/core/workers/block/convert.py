@@ -1,7 +1,8 @@
 """Moves the blocks that have a file each, as release 1225d80 stored them, into packs.
 
 The job keeps no state: the files that are left are its queue, so it continues after a restart.
-Files in read-only directories, and quarantined or unreadable ones, stay where they are.
+Files in read-only directories, and quarantined or unreadable ones, stay where they are. The job
+is not done before it has been through the directories that can't be changed at the moment.
 """
 
 from __future__ import annotations
@@ -47,6 +48,8 @@ class ConversionWorker:
         self._steps: AsyncIterator[None] | None = None
         self._converted = 0
         self._failure: str | None = None
+        self._left = [each for each in blocks.directories if not each.read_only]
+        """The directories whose files have not all been seen."""
 
     async def work(self) -> StepResult:
         # A copy of the data directory could miss a block that moves.
@@ -58,6 +61,8 @@ class ConversionWorker:
         try:
             await anext(steps)
         except StopAsyncIteration:
+            if not all(each.is_emptied for each in self._left):
+                return IDLE
             await finish_conversion(self._blocks)
             await self._look_for_files_left()
             if self._converted:
@@ -75,7 +80,7 @@ class ConversionWorker:
                 return
 
     async def _convert_all(self) -> AsyncIterator[None]:
-        for directory in self._blocks.directories:
+        for directory in list(self._left):
             batch: list[BlockCopy] = []
             size = 0
             async for copy in self._files_in(directory):
@@ -88,6 +93,8 @@ class ConversionWorker:
             if batch:
                 self._converted += await convert(self._blocks, directory, batch)
                 yield
+            if directory.writable:
+                self._left.remove(directory)
 
     async def _files_in(self, directory: BlockDirectory) -> AsyncIterator[BlockCopy]:
         leaf = 0
@@ -115,5 +122,7 @@ class ConversionWorker:
         lines = [f"{format_count(self._converted, 'block file')} moved into packs"]
         if not self._blocks.writes_packs:
             lines.append("waiting until the update is final")
+        elif waiting := [each for each in self._left if not (each.writable or each.is_emptied)]:
+            lines.append(f"waiting until {waiting[0].path} can be changed")
         tranquility = self._variables[SCRUB_TRANQUILITY]
         return WorkerProgress(tranquility=tranquility, freeform=lines, failure=self._failure)

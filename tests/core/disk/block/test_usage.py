@@ -12,6 +12,7 @@ from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
 from tests.core.blocks_on_disk import MemoryState, noise, open_on_trial
 
@@ -70,7 +71,7 @@ async def test_leaves_are_removed_while_other_blocks_come_and_go(tmp_path: Path)
 
     await asyncio.gather(*map(come_and_go, range(18)))
     assert on_disk(tmp_path) == 0
-    assert [directory.failed for directory in files.directories] == [None]
+    assert [each.disk.state for each in files.directories] == [DiskState.WORKING]
     await files.close()
 
 

@@ -166,15 +166,15 @@ async def deletes_during_a_move(world):
         appender = store.packs.appender
         original = appender.submit
 
-        def submit(job, **options):
+        def submit(directory, job, **options):
             if not options.get("durable"):
-                return original(job, **options)
+                return original(directory, job, **options)
             del appender.submit
 
             async def later():
                 await world.delete(SMALL[15], SMALL[13])
                 await world.put(SMALL[13])
-                await original(job, **options)
+                await original(directory, job, **options)
 
             return asyncio.ensure_future(later())
 

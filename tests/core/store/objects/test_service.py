@@ -147,16 +147,14 @@ async def test_a_full_disk_fails_the_put_and_leaves_nothing(
     w: World, monkeypatch: pytest.MonkeyPatch, batch_blocks: int, reads_max: int
 ) -> None:
     w.storage.options = replace(w.storage.options, batch_blocks=batch_blocks)
-    choose, calls = w.files._io.choose_directory, 0
+    (directory,), calls = w.files.directories, 0
 
-    def full(*args: object, **more: object) -> object:
+    def has_room(size: int) -> bool:
         nonlocal calls
         calls += 1
-        if calls > 2:
-            raise DiskFull
-        return choose(*args, **more)  # type: ignore[arg-type]
+        return calls <= 2
 
-    monkeypatch.setattr(w.files._io, "choose_directory", full)
+    monkeypatch.setattr(directory, "has_room", has_room)
     body = Bytes(pattern(50 * BLOCK))
     with pytest.raises(DiskFull):
         await w.put(b"key", body)
