@@ -84,6 +84,7 @@ RELEASED: Final = {
     "server.main": "server",
     "server.mirror_doubt": "mirror",
     "server.otlp": "tracing",
+    "services.alerts.dispatcher": "web.watch.watcher services.alerts.monitor",
     "services.alerts.monitor": "web.watch.watcher",
     "services.backup.mounts": "backup.mounts",
     "services.backup.service": "backup.service",

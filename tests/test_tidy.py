@@ -117,6 +117,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "server.main",
         "systemd",
         "web.http.server",
+        "services.alerts.mail",
         "services.dynamic_dns.client",
         "services.certificates.cname",
         "services.certificates.probe",

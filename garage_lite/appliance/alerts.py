@@ -29,6 +29,8 @@ log = logging.getLogger(__name__)
 
 OUTAGE_NAME: Final = "outage.json"
 TICK_SECONDS: Final = 2.0
+SAME_OUTAGE_MS: Final = 10 * 60_000
+"""A node that stops this soon after the alert about its metadata disk causes no second alert."""
 _REASON_CHARACTERS_MAX: Final = 400
 
 
@@ -48,6 +50,8 @@ class ApplianceAlerts:
         starts = stored.get("starts")
         self._availability = Availability(starts if isinstance(starts, int) else 0)
         self._outage = next(iter(read_events(stored.get("outage"))), None)
+        self._is_silent = stored.get("isSilent") is True
+        """Whether the node's own alert about its disk stands for the outage, and for its end."""
         self._stopping, self._is_stop_requested = threading.Event(), False
 
     async def tell(self, kind: ConditionKind, **detail: Any) -> None:
@@ -69,7 +73,7 @@ class ApplianceAlerts:
             # This process may not live long either, so it sends before it starts the node.
             self.tick(0, is_responsive=True)
             await self.dispatcher.deliver()
-        await wait_for_runs([self._saver.request()], SAVE_SECONDS)
+        await self.flush()
         loop = asyncio.get_running_loop()
         threading.Thread(target=self._watch, args=(loop,), name="outages", daemon=True).start()
         try:
@@ -84,6 +88,10 @@ class ApplianceAlerts:
         await stopping.wait()
         self._is_stop_requested = True
         self._stopping.set()
+        await self.flush()
+
+    async def flush(self) -> None:
+        """Save the state, but wait only briefly for the card."""
         await wait_for_runs([self._saver.request()], SAVE_SECONDS)
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -113,7 +121,8 @@ class ApplianceAlerts:
             is_failure = kind is ConditionKind.START_FAILED
             detail = {"reason": reason[:_REASON_CHARACTERS_MAX]} if is_failure else {}
             self._outage = self._event(Transition.BEGUN, kind, detail)
-            self.dispatcher.add(announce=[self._outage], record=[])
+            self._is_silent = self.dispatcher.has_announced_metadata_fault(SAME_OUTAGE_MS)
+            self.dispatcher.add(announce=[] if self._is_silent else [self._outage], record=[])
         if self._document() != before or self._file.is_behind:
             self._saver.request()
         self.dispatcher.retry_due()
@@ -122,7 +131,7 @@ class ApplianceAlerts:
         """Record both events together, so that the node's own check finds no open condition."""
         at_ms = max(self._clock.now_ms(), begun.at_ms + 1)
         ended = HealthEvent(at_ms, Transition.ENDED, begun.about)
-        self.dispatcher.add(announce=[ended], record=[begun, ended])
+        self.dispatcher.add(announce=[] if self._is_silent else [ended], record=[begun, ended])
         self._outage, self._availability.crashes = None, 0
 
     def _event(self, turn: Transition, kind: ConditionKind, detail: dict[str, Any]) -> HealthEvent:
@@ -140,4 +149,5 @@ class ApplianceAlerts:
         seen, outage = self._availability, self._outage
         is_settled = seen.is_steady or seen.phase is Phase.NOT_SET_UP or self._is_stop_requested
         starts = 0 if is_settled else min(seen.crashes + 1, CRASHES_MAX)
-        return {"starts": starts, "outage": outage and [outage.pack()]}
+        reported = {"outage": [outage.pack()], "isSilent": self._is_silent} if outage else {}
+        return {"starts": starts, **reported}

@@ -88,7 +88,7 @@ async def open_listeners(
     mesh: Mesh,
     notifier: SystemdNotifier,
     console_listeners: ConsoleListeners,
-    alerts: Dispatcher | None = None,
+    dispatcher: Dispatcher | None = None,
 ) -> AsyncIterator[None]:
     """Start serving admin operations over RPC, the Admin API with the console, S3, websites and
     K2V.
@@ -110,7 +110,7 @@ async def open_listeners(
     admin.services.add(HTTPS, https)
     admin.services.add(MIRRORS, mirrors)
     add_node_admins(admin, console.account)
-    await add_alerts(node, admin, alerts)
+    alerts = await add_alerts(node, admin, dispatcher)
     dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
@@ -149,7 +149,7 @@ async def open_listeners(
         await stop.enter_async_context(dynamic_dns)
         await stop.enter_async_context(auto_update)
         _start_port_mapping(stop, admin)
-        await stop.enter_async_context(monitoring(admin, HealthMonitor(admin)))
+        await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield
 
 

@@ -50,6 +50,9 @@ def receiver() -> Iterator[tuple[str, list[bytes]]]:
     got: list[bytes] = []
 
     class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_error(405)
+
         def do_POST(self) -> None:
             got.append(self.rfile.read(int(self.headers["Content-Length"])))
             self.send_response(200)
@@ -76,6 +79,31 @@ def test_alerts_arrive(page: Page, node: ConsoleNode, receiver: tuple[str, list[
     page.get_by_role("button", name="Send a test alert").click()
     expect(page.get_by_text("Test alert sent: Webhook")).to_be_visible()
     assert b"This is a test alert" in got[0]
+
+
+def test_a_heartbeat_is_set_tested_and_removed(
+    page: Page, node: ConsoleNode, receiver: tuple[str, list[bytes]]
+) -> None:
+    """The receiver takes only POST, so the heartbeat is refused."""
+    page.goto(f"{node.url}/#/settings/alerts")
+    page.get_by_role("button", name="Set the heartbeat address").click()
+    page.get_by_label("Heartbeat URL").fill(receiver[0])
+    look(page, "heartbeat-address")
+    page.get_by_role("button", name="Save").click()
+    card = page.locator("section").filter(has=page.get_by_role("heading", name="Heartbeat"))
+    expect(card.get_by_text("sends it every minute")).to_be_visible()
+    page.get_by_role("button", name="Send a test heartbeat").click()
+    expect(card.get_by_text("127.0.0.1 responded with HTTP status 405.")).to_be_visible()
+    look(page, "heartbeat")
+    page.goto(f"{node.url}/#/overview")
+    expect(page.get_by_role("heading", name="can’t send its heartbeat")).to_be_visible()
+    look(page, "heartbeat-failed")
+    page.goto(f"{node.url}/#/settings/alerts")
+    card.get_by_role("button", name="Remove").click()
+    expect(page.get_by_text("No heartbeat is set up.")).to_be_visible()
+    page.get_by_role("button", name="Set up email").click()
+    expect(page.get_by_text("require an app password")).to_be_visible()
+    look(page, "mail-settings")
 
 
 def test_a_mail_server_keeps_its_port(page: Page, node: ConsoleNode, client: Client) -> None:

@@ -2,6 +2,8 @@
 
 monitor       the check, which records events and queues alerts
 operations    the alert settings and their admin operations
+service       follows the settings while the node runs
+heartbeat     the optional requests to a monitoring service
 dispatcher    queues and sends alerts without the node
 destinations  the channels, the language and the names that an alert needs
 outbox        the queue and retry schedule of an alert channel

@@ -17,7 +17,8 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.health.conditions import ConditionKind
-from garage_lite.core.health.events import HealthEvent, read_events, trim_log
+from garage_lite.core.health.disks import DiskRole
+from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
 from garage_lite.core.ports import Clock, Files
 from garage_lite.services.alerts.destinations import CHANNELS, Destinations
 from garage_lite.services.alerts.outbox import Outbox
@@ -50,7 +51,8 @@ class Dispatcher:
             for channel in CHANNELS
         }
         self._saver = OnDemandThread("alert-files", self.save_now)
-        self._last_news: tuple[list[ConditionKind], list[HealthEvent]] = ([], [])
+        self._metadata_faults: list[HealthEvent] = []
+        """The active failures of the metadata and its disk that were announced."""
         self._queue_file: StateFile | None = None
         self._channels_file: StateFile | None = None
 
@@ -62,6 +64,7 @@ class Dispatcher:
         self._queue_file = StateFile(files, directory, QUEUE_NAME)
         stored = self._queue_file.load()
         self._unrecorded = trim_log(read_events(stored.get("unrecorded")))
+        self._metadata_faults = read_events(stored.get("metadataFaults"))
         for channel, outbox in self._outboxes.items():
             outbox.restore(stored.get(channel), self._now_s(), self._clock.now_ms())
         if keeps_channels:
@@ -83,7 +86,7 @@ class Dispatcher:
     def forget(self) -> None:
         """Drop the destinations and all alerts and events, for a machine that is set up anew."""
         with self._lock:
-            self.destinations, self._unrecorded = Destinations(), []
+            self.destinations, self._unrecorded, self._metadata_faults = Destinations(), [], []
             self._outboxes = {channel: Outbox() for channel in CHANNELS}
         self.save_soon()
 
@@ -95,10 +98,18 @@ class Dispatcher:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         with self._lock:
             self._unrecorded = trim_log([*self._unrecorded, *record])
+            faults = [*self._metadata_faults, *filter(_is_metadata_fault, record)]
+            is_told = bool(self.destinations.channels)
+            self._metadata_faults = list(still_open(faults).values()) if is_told else []
             for channel, outbox in self._outboxes.items():
                 # A channel's own failure is told only on the other one.
                 told = [each for each in announce if each.about.kind is not FAILURE_KINDS[channel]]
                 outbox.add(told, self._now_s())
+
+    def has_announced_metadata_fault(self, within_ms: int) -> bool:
+        """Return whether an alert has recently said that the metadata or its disk has failed."""
+        now_ms = self._clock.now_ms()
+        return any(abs(now_ms - each.at_ms) <= within_ms for each in self._metadata_faults)
 
     def unrecorded(self) -> list[HealthEvent]:
         """Return the events that the event log lacks. One without a node is about this node."""
@@ -181,13 +192,6 @@ class Dispatcher:
                 if (problem := self._outboxes[channel].problem)
             ]
 
-    def take_news(self) -> bool:
-        """Return whether a channel's failure has begun or ended, or an event has been added that
-        is still unrecorded, since the last call."""
-        kinds, newest = [kind for kind, _ in self.failures()], self.unrecorded()[-1:]
-        (old_kinds, old_newest), self._last_news = self._last_news, (kinds, newest)
-        return kinds != old_kinds or newest not in ([], old_newest)
-
     # --- the files
 
     def save_soon(self) -> None:
@@ -213,13 +217,25 @@ class Dispatcher:
     def _queue_document(self) -> dict[str, Any]:
         with self._lock:
             queues = {channel: outbox.pack() for channel, outbox in self._outboxes.items()}
-            return {**queues, "unrecorded": [each.pack() for each in self._unrecorded]}
+            return {
+                **queues,
+                "unrecorded": [each.pack() for each in self._unrecorded],
+                "metadataFaults": [each.pack() for each in self._metadata_faults],
+            }
 
     def _now_s(self) -> float:
         return self._clock.monotonic_us() / 1e6
 
 
 DISPATCHER: Final[ServiceKey[Dispatcher]] = ServiceKey()
+
+
+def _is_metadata_fault(event: HealthEvent) -> bool:
+    kind, role = event.about.kind, event.about.detail.get("role")
+    is_disk_fault = kind in (ConditionKind.DISK_FAILED, ConditionKind.DISK_READ_ONLY)
+    return kind is ConditionKind.METADATA_FAILED or (
+        is_disk_fault and role == DiskRole.METADATA.value
+    )
 
 
 def _attempt(destinations: Destinations, channel: str, event: HealthEvent) -> NotSent | None:

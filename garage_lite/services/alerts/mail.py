@@ -6,12 +6,14 @@ from __future__ import annotations
 
 import asyncio
 import smtplib
+import socket
 from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from email.header import Header
 from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
+from typing import Any, Final
 
 from garage_lite.services.alerts.webhook import (
     SEND_SECONDS,
@@ -22,6 +24,9 @@ from garage_lite.services.alerts.webhook import (
 )
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
 from garage_lite.web.http.tls import client_context
+
+MAIL_SECONDS: Final = 4 * SEND_SECONDS
+"""The limit for a whole conversation with the server."""
 
 
 async def mail(settings: Mail, message: AlertMessage) -> None:
@@ -38,7 +43,7 @@ async def mail(settings: Mail, message: AlertMessage) -> None:
     email_message.set_content(message.text, cte="quoted-printable")
     host = settings.host
     try:
-        refused = await asyncio.to_thread(_deliver, settings, email_message)
+        refused = await _deliver_in_time(settings, email_message)
     except smtplib.SMTPRecipientsRefused as error:
         failure = _failure(min(code for code, _ in error.recipients.values()))
         raise failure(f"{host} refused the message for {_listed(error.recipients)}.") from error
@@ -71,14 +76,42 @@ def _reply_text(code: int, text: bytes | str) -> str:
     return f"{code} " + "".join(each if each.isprintable() else " " for each in text[:200])
 
 
-def _deliver(settings: Mail, email_message: EmailMessage) -> Mapping[str, tuple[int, bytes]]:
+async def _deliver_in_time(
+    settings: Mail, email_message: EmailMessage
+) -> Mapping[str, tuple[int, bytes]]:
+    """smtplib limits only each read, so a server that answers byte by byte would keep the thread.
+    Its connection is therefore shut down at the deadline."""
+    opened: list[smtplib.SMTP] = []
+    try:
+        async with asyncio.timeout(MAIL_SECONDS):
+            return await asyncio.to_thread(_deliver, settings, email_message, opened)
+    except TimeoutError as error:
+        raise NotSent(f"{settings.host} did not respond in time.") from error
+    finally:
+        for connection in filter(None, (server.sock for server in opened)):
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+
+def _deliver(
+    settings: Mail, email_message: EmailMessage, opened: list[smtplib.SMTP]
+) -> Mapping[str, tuple[int, bytes]]:
     """Send the message, and return the server's reply for each recipient that it refused."""
+
+    class Plain(smtplib.SMTP):
+        def connect(self, *arguments: Any, **options: Any) -> tuple[int, bytes]:
+            opened.append(self)  # The constructor already waits for the server's greeting.
+            return super().connect(*arguments, **options)
+
+    class Secure(smtplib.SMTP_SSL, Plain):
+        pass
+
     if settings.security == "tls":
-        server: smtplib.SMTP = smtplib.SMTP_SSL(
+        server: smtplib.SMTP = Secure(
             settings.host, settings.port, timeout=SEND_SECONDS, context=client_context()
         )
     else:
-        server = smtplib.SMTP(settings.host, settings.port, timeout=SEND_SECONDS)
+        server = Plain(settings.host, settings.port, timeout=SEND_SECONDS)
     with closing(server):
         if settings.security == "starttls":
             server.starttls(context=client_context())

@@ -14,14 +14,21 @@ from typing import Any, Final, Generic, TypeVar
 
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import Observations, conditions
-from garage_lite.core.health.events import HealthEvent, new_events, still_open, without_repeats
+from garage_lite.core.health.events import (
+    HealthEvent,
+    Transition,
+    new_events,
+    still_open,
+    without_repeats,
+)
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
 from garage_lite.services.alerts.operations import destinations
+from garage_lite.services.alerts.service import AlertService
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.health_probes import observe
-from garage_lite.web.admin.protocol.context import ALERT_FAILURES, AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -30,6 +37,8 @@ T = TypeVar("T")
 CHECK_INTERVAL_SECONDS: Final = 30.0
 OBSERVE_SECONDS: Final = 10.0
 WRITE_SECONDS: Final = 5.0
+DISK_DELAY_SECONDS: Final = 3.0
+"""The time from a change of a disk's state to the check. One fault often has several effects."""
 
 
 class _SingleTask(Generic[T]):
@@ -68,16 +77,19 @@ class HealthMonitor:
         self._context = context
         self._interval_seconds = interval_seconds
         self._log = EventLog(context.settings, context.facts.node.hex())
-        self._dispatcher = context.services.find(DISPATCHER) or Dispatcher(context.clock)
-        context.services.add(DISPATCHER, self._dispatcher)
-        context.services.add(ALERT_FAILURES, self._dispatcher.failures)
+        if context.services.find(DISPATCHER) is None:  # the node does not run as a process
+            AlertService(context, Dispatcher(context.clock))
+        self._dispatcher = context.services.require(DISPATCHER)
+        self._disk_wake: asyncio.TimerHandle | None = None
         self._observing: _SingleTask[Observations] = _SingleTask(lambda: observe(context))
+        self._observe_seconds = OBSERVE_SECONDS
         self._recording = _SingleTask(self._record)
         self._cleaning = _SingleTask(self._remove_expired_links)
 
     async def run(self) -> None:
         """Check until cancelled."""
         losses_changed = self._context.workers.losses.tracker.changed
+        self._context.disks.listeners.append(self._note_disk_change)
         try:
             while True:
                 await wait_for_event(losses_changed, self._interval_seconds)
@@ -90,7 +102,14 @@ class HealthMonitor:
                 await self._record_briefly()
                 await self._cleaning.result(0)
         finally:
+            self._context.disks.listeners.remove(self._note_disk_change)
             await cancel_and_wait(self._observing.task, self._recording.task, self._cleaning.task)
+
+    def _note_disk_change(self) -> None:
+        """Check early, but only once per interval, because a disk's state can flap."""
+        loop, last = asyncio.get_running_loop(), self._disk_wake
+        if last is None or loop.time() >= last.when() + self._interval_seconds:
+            self._disk_wake = loop.call_later(DISK_DELAY_SECONDS, self.wake)
 
     def wake(self) -> None:
         """Begin the next check now."""
@@ -106,12 +125,14 @@ class HealthMonitor:
         """Find the new events and queue their alerts."""
         context, dispatcher = self._context, self._dispatcher
         dispatcher.configure(destinations(context))
-        seen = await self._observing.result(OBSERVE_SECONDS)
-        if seen is None:
-            return []
+        complete = await self._observing.result(self._observe_seconds)
+        self._observe_seconds = OBSERVE_SECONDS * (1 if complete else 6)  # It may just be slow.
+        seen = complete or await observe(context, reads_metadata=False)
         events = [*dispatcher.unrecorded(), *self._log.events()]
         found = conditions(seen, set(still_open(events)))
         new = new_events(found, events, context.clock.now_ms(), seen)
+        if complete is None:  # A problem that could not be observed has not ended.
+            new = [event for event in new if event.turn is not Transition.ENDED]
         dispatcher.add(announce=without_repeats(new), record=new)
         if new and dispatcher.destinations.channels:
             # An event that is in the log causes no alert after a restart, so its alert is saved
@@ -126,13 +147,10 @@ class HealthMonitor:
 
     async def _record(self) -> None:
         events = self._dispatcher.unrecorded()
-        try:
-            await self._log.add(events)
-        except NodeError as error:
-            log.debug("events are written later: %s", error.message)
-            self._dispatcher.save_soon()
-        else:
+        if await self._log.add(events):
             self._dispatcher.recorded(events)
+        else:
+            self._dispatcher.save_soon()
 
     async def _remove_expired_links(self) -> None:
         context = self._context

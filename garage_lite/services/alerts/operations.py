@@ -1,8 +1,9 @@
 """The alert settings, the operations on them, and the sending of alerts.
 
 The cluster setting `alerts` is {language, awaySeconds, webhook: {url, plain}, mail: {host, port,
-security, user, password, sender, to}}. Every node stores it, because any node may be the only one
-left to send an alert. The password and the webhook URL are never returned.
+security, user, password, sender, to}, heartbeat: {url, node}, tested: {CHANNEL: time}}. Every node
+stores it, because any node may be the only one left to send an alert. Older releases keep the keys
+that they do not know. The password and the URLs are never returned.
 """
 
 from __future__ import annotations
@@ -10,27 +11,33 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
+from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.conditions import AWAY_SECONDS
+from garage_lite.core.health.conditions import AWAY_SECONDS, ConditionKind, HealthCondition
 from garage_lite.core.health.events import still_open
+from garage_lite.core.ids import NodeId
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.coded import coded
 from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
 from garage_lite.services.alerts.dispatcher import DISPATCHER, FAILURE_KINDS
-from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent
+from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent, ping
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import sample_message
 from garage_lite.web.admin.handlers.health_probes import ALERTS, display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 log = logging.getLogger(__name__)
 
+HEARTBEAT_SECONDS: Final = 60
+HEARTBEAT_OUTCOME: Final[ServiceKey[Callable[[str, NotSent | None], None]]] = ServiceKey()
+"""Tells the running heartbeat the outcome of a test of this URL."""
 RECEIVERS_MAX: Final = 10
 AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
 _SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
@@ -47,7 +54,7 @@ async def get_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
 @changes("UpdateAlertSettings", password=False, refresh=False)
 async def update_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
-    channel removes it."""
+    channel or the heartbeat removes it."""
     language = fields.optional_text("language")
     if language not in (None, *LANGUAGES):
         raise bad_request(f"language must be one of {', '.join(LANGUAGES)}")
@@ -57,8 +64,10 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
     stored = context.catalog.setting(ALERTS) or {}
     webhook = fields.inner("webhook", lambda inner: _webhook(inner, stored.get("webhook") or {}))
     mail_config = fields.inner("mail", lambda inner: _mail(inner, stored.get("mail") or {}))
+    heartbeat = fields.inner("heartbeat", lambda inner: _heartbeat(inner, context))
     fields.end()
     changes = {"language": language, "awaySeconds": away, "webhook": webhook, "mail": mail_config}
+    changes["heartbeat"] = heartbeat
 
     def changed(before: Any) -> Any:
         after = {**(before or {}), **{key: new for key, new in changes.items() if new is not None}}
@@ -110,6 +119,37 @@ async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
         log.warning("The other nodes were not told of the test alert: %r", error)
 
 
+@changes("SendTestHeartbeat", body=Body.NONE, password=False, refresh=False)
+async def send_test_heartbeat(context: AdminContext, fields: AdminFields) -> Any:
+    """Send one heartbeat from this node, and return the result."""
+    if (url := heartbeat_url(context)) is None:
+        raise bad_request(coded("heartbeat.not_set", "No heartbeat is set up."))
+    failure = None
+    try:
+        await ping(url)
+    except NotSent as error:
+        failure = error
+    note = context.services.find(HEARTBEAT_OUTCOME)
+    if note is not None and heartbeat_sender(context) == context.facts.node:
+        note(url, failure)
+    return {"error": None if failure is None else failure.message}
+
+
+def heartbeat_url(context: AdminContext) -> str | None:
+    match context.catalog.setting(ALERTS):
+        case {"heartbeat": {"url": str(url)}}:
+            return url
+    return None
+
+
+def heartbeat_sender(context: AdminContext) -> NodeId:
+    """Return the node on which the heartbeat was set, because its release knows heartbeats and its
+    network was tested. If it has no role, the node with the lowest id takes over."""
+    stored = (context.catalog.setting(ALERTS) or {}).get("heartbeat") or {}
+    nodes = sorted(context.layout.history.current.roles) or [context.facts.node]
+    return next((node for node in nodes if node.hex() == stored.get("node")), nodes[0])
+
+
 def language(context: AdminContext) -> str:
     found = (context.catalog.setting(ALERTS) or {}).get("language")
     return found if found in LANGUAGES else "en"
@@ -141,6 +181,24 @@ def _settings_json(context: AdminContext) -> dict[str, Any]:
             **{key: value for key, value in mail_config.items() if key != "password"},
             "hasPassword": bool(mail_config["password"]),
         },
+        "heartbeat": _heartbeat_json(context),
+    }
+
+
+def _heartbeat_json(context: AdminContext) -> dict[str, Any] | None:
+    if (url := heartbeat_url(context)) is None:
+        return None
+    sender = heartbeat_sender(context)
+    error = dict(context.alert_failures()).get(ConditionKind.HEARTBEAT_FAILED)
+    if sender != context.facts.node:
+        key = HealthCondition(ConditionKind.HEARTBEAT_FAILED, sender.hex()).key
+        begun = still_open(EventLog(context.settings, sender.hex()).events()).get(key)
+        error = None if begun is None else begun.about.detail.get("reason")
+    return {
+        "host": urlsplit(url).hostname,
+        "intervalSeconds": HEARTBEAT_SECONDS,
+        "sender": display_name(context, sender) or sender.hex()[:16],
+        "error": error,
     }
 
 
@@ -148,14 +206,31 @@ def _webhook(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
     if fields.flag("remove"):
         return {}
     url = fields.optional_text("url") or before.get("url", "")
-    try:
-        parts = urlsplit(url)
-        good = parts.scheme in ("http", "https") and bool(parts.hostname) and len(url) <= 2048
-    except ValueError:
-        good = False
-    if not good:
+    if not _is_web_address(url):
         raise bad_request("webhook.url must be an address that begins with https:// or http://")
     return {"url": url, "plain": fields.flag("plain")}
+
+
+def _heartbeat(fields: AdminFields, context: AdminContext) -> dict[str, Any]:
+    if fields.flag("remove"):
+        return {}
+    url = (fields.optional_text("url") or heartbeat_url(context) or "").strip()
+    if not _is_web_address(url):
+        raise bad_request(
+            coded(
+                "heartbeat.bad_url",
+                "heartbeat.url must be an address that begins with https:// or http://",
+            )
+        )
+    return {"url": url, "node": context.facts.node.hex()}
+
+
+def _is_web_address(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        return parts.scheme in ("http", "https") and bool(parts.hostname) and len(url) <= 2048
+    except ValueError:
+        return False
 
 
 def _mail(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:

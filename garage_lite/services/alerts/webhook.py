@@ -1,9 +1,10 @@
-"""The settings of the alert channels, and delivery to a webhook. See mail.py for email."""
+"""The settings of the alert channels, and requests to a webhook or a heartbeat address."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
@@ -16,6 +17,8 @@ from garage_lite.web.admin.handlers.event_messages import AlertMessage
 SEND_SECONDS: Final = 15.0
 _TEMPORARY_STATUSES: Final = (408, 425, 429)
 """The statuses below 500 that invite a retry."""
+_UNKNOWN_CHECK: Final = b"OK (not found)"
+"""The body with which Healthchecks answers for an unknown check, with status 200."""
 _GOOGLE_CHAT: Final = "chat.googleapis.com"
 
 
@@ -71,13 +74,31 @@ async def post_body(
     session: aiohttp.ClientSession, url: str, body: bytes, headers: Mapping[str, str]
 ) -> None:
     """Post `body` without following redirects. Raises NotSent unless the status is 2xx."""
-    try:
+    with _explaining(url):
         async with session.post(url, data=body, headers=headers, allow_redirects=False) as response:
-            status = response.status
+            _check_status(url, response.status)
+
+
+async def ping(url: str) -> None:
+    """Send one heartbeat, under the rules of `post_body`. Raises NotSent."""
+    with _explaining(url):
+        async with new_session() as session, session.get(url, allow_redirects=False) as response:
+            _check_status(url, response.status)
+            if (await response.content.read(100)).strip() == _UNKNOWN_CHECK:
+                raise MessageRejected(f"{_host(url)} has no check with this address.")
+
+
+@contextmanager
+def _explaining(url: str) -> Iterator[None]:
+    try:
+        yield
     except TimeoutError as error:
         raise NotSent(f"{_host(url)} did not respond in time.") from error
     except (aiohttp.ClientError, ValueError) as error:
         raise NotSent(f"{_host(url)} can't be reached: {describe_error(error)}.") from error
+
+
+def _check_status(url: str, status: int) -> None:
     if not 200 <= status < 300:
         failure = NotSent if status >= 500 or status in _TEMPORARY_STATUSES else MessageRejected
         refusal = failure(f"{_host(url)} responded with HTTP status {status}.")

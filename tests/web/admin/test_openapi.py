@@ -195,6 +195,8 @@ async def _cluster(answers: Answers) -> None:
     await answers.do("GetAlertSettings")
     await answers.do("UpdateAlertSettings", {"mail": {"remove": True}})
     await answers.do("SendTestAlert")
+    await answers.do("UpdateAlertSettings", {"heartbeat": {"url": "http://[::1]:1"}})
+    await answers.do("SendTestHeartbeat")
     for name in ("Layout", "LayoutHistory", "Status", "Health", "Statistics"):
         await answers.do(f"GetCluster{name}")
 

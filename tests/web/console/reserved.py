@@ -24,7 +24,7 @@ ADMIN_OPERATIONS = """
     PreviewLostNodeRemoval PurgeBlocks PurgeBucketWrites RemoveBucketKeyPreset RemoveClusterNode
     RemoveFriend RemoveLostNodes RemoveNotificationRule RenewCertificates ResetAccount RestoreBucket
     RestoreFromBackup RetryBlockResync RevertClusterLayout RevokeClusterInvitation RotateClusterKey
-    SendTestAlert SetAccountAdministrator SetBackupSchedule SetBucketEncryption
+    SendTestAlert SendTestHeartbeat SetAccountAdministrator SetBackupSchedule SetBucketEncryption
     SetBucketMaxRetention SetBucketObjectAcls SetBucketObjectLock SetBucketPolicy SetBucketPublic
     SetBucketPublicAccessBlock SetDynamicDns SetHttpsSettings SetNewBucketEncryption
     SetNodeStorageLimit SetNotificationTarget SetPublicEndpoint SetRouterPort SetRouterWebPorts

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from typing import Any, Final
 
+from garage_lite.core.errors import NodeError
 from garage_lite.core.health.events import HealthEvent, read_events, trim_log
 from garage_lite.core.store.settings import SharedSettings
+
+log = logging.getLogger(__name__)
 
 PREFIX: Final = "events:"
 
@@ -24,12 +28,18 @@ class EventLog:
         logs = self._settings.with_prefix(PREFIX).values()
         return [event for stored in logs for event in read_events(stored)]
 
-    async def add(self, events: Sequence[HealthEvent]) -> None:
-        """Record the events that the log lacks. Raises NodeError, for example without a quorum."""
+    async def add(self, events: Sequence[HealthEvent]) -> bool:
+        """Record the events that the log lacks, and return whether that succeeded. It fails without
+        a quorum or a working disk, which is exactly when there are events to record."""
 
         def joined(stored: Any) -> list[Any]:
             logged = read_events(stored)
             new = [event for event in events if event not in logged]
             return [event.pack() for event in trim_log([*logged, *new])]
 
-        await self._settings.change(self._name, joined)
+        try:
+            await self._settings.change(self._name, joined)
+        except NodeError as error:
+            log.debug("events are written later: %s", error.message)
+            return False
+        return True

@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
@@ -17,12 +18,14 @@ from garage_lite.core.health.conditions import (
     Observations,
 )
 from garage_lite.core.health.disks import DiskRole, DiskStatus
+from garage_lite.core.health.losses import Loss
 from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
+from garage_lite.core.store.keyring.service import KeyStatus
 from garage_lite.core.wire.clock_skew import median
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import (
@@ -40,16 +43,15 @@ ALERTS: Final = "alerts"
 _RECENT_MS: Final = 24 * 3_600_000
 
 
-async def observe(context: AdminContext) -> Observations:
+async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Observations:
     """Collect the node's current state.
 
     Only the disks and the key file are read in a thread, because they may hang. All other state
-    belongs to the event loop.
+    belongs to the event loop. Without `reads_metadata`, what could wait for a disk is left out.
     """
     disks = await disk_statuses(context)
-    keys = await context.storage.keyring.status()
-    losses, tracker = await context.workers.losses.refresh(), context.workers.losses.tracker
-    missing, is_checking = await _missing_blocks(context)
+    tracker, stored = context.workers.losses.tracker, await _stored_state(context, reads_metadata)
+    keys, losses, missing, is_checking, is_disk_full = stored
     history = context.layout.history
     up = context.up
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
@@ -75,7 +77,7 @@ async def observe(context: AdminContext) -> Observations:
         nodes=nodes,
         disks=tuple(disks),
         limit=_limit(context),
-        is_disk_full=not context.blocks.files.space.is_at_limit and await is_out_of_space(context),
+        is_disk_full=is_disk_full,
         freeing_minutes=context.blocks.files.space.freeing_minutes,
         metadata_failed=metadata.failed or None,
         metadata_damaged=next(iter(context.metadata.sstable_damage), None),
@@ -109,6 +111,19 @@ async def observe(context: AdminContext) -> Observations:
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
     )
+
+
+async def _stored_state(
+    context: AdminContext, reads_metadata: bool
+) -> tuple[list[KeyStatus], list[Loss], MissingBlocks, bool, bool]:
+    """Return the keys, the losses, the result of `_missing_blocks`, and whether a disk is full."""
+    if not reads_metadata:
+        losses = reportable(context.workers.losses.tracker.record.open)
+        return [], losses, MissingBlocks(0, 0), True, False
+    keys, losses = await context.storage.keyring.status(), await context.workers.losses.refresh()
+    missing, is_checking = await _missing_blocks(context)
+    is_full = not context.blocks.files.space.is_at_limit and await is_out_of_space(context)
+    return keys, losses, missing, is_checking, is_full
 
 
 async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:

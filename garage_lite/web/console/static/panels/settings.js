@@ -10,6 +10,7 @@ import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../text
 import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
+import { Heartbeat } from "./settings/heartbeat.js";
 import { Audit } from "./settings/audit.js";
 import { BackupBrowser } from "./settings/backup/browse.js";
 import { Backup } from "./settings/backup/card.js";
@@ -31,7 +32,7 @@ const THEMES = ["", "light", "dark"];
 const PAGES = {
   backups: [Backup, Friends, Kit, TransferLink],
   network: [DomainCard, Addresses, DynamicDns, Bandwidth],
-  alerts: [Alerts, NotificationTargets],
+  alerts: [Alerts, Heartbeat, NotificationTargets],
   security: [UserName, Password, Logins, NewBuckets, ClusterKey, Audit],
   system: [Appearance, AutoUpdate, Update, Host, Maintenance, About],
 };

@@ -51,6 +51,7 @@ function Mail({ mail, close, set }) {
   const submit = ({ host, port, security, user, password, sender, to }) =>
     set({ mail: { host, security, user, sender, to: to.split(/[\s,]+/).filter(Boolean), ...(port && { port: Number(port) }), ...(password && { password }) } });
   return html`<${FormDialog} title=${t("alerts.mail")} action=${t("save")} close=${close} submit=${submit} wide>
+    <p class="hint">${t("alerts.mail_hint")}</p>
     <div class="grid">
       <${Field} label=${t("alerts.mail_to")} hint=${t("alerts.mail_to_hint")} name="to" required autofocus defaultValue=${mail?.to.join(" ") ?? ""} />
       <${Field} label=${t("alerts.mail_from")} name="sender" type="email" required defaultValue=${mail?.sender ?? ""} />

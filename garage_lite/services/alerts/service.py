@@ -1,0 +1,70 @@
+"""Keeps a running node's dispatcher and heartbeat in step with the cluster's settings."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from garage_lite.core.health.conditions import ConditionKind
+from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
+from garage_lite.services.alerts.operations import HEARTBEAT_OUTCOME, destinations, heartbeat_url
+from garage_lite.services.alerts.webhook import NotSent
+from garage_lite.web.admin.protocol.context import ALERT_FAILURES, AdminContext
+
+if TYPE_CHECKING:
+    from garage_lite.services.alerts.heartbeat import Heartbeat
+
+FOLLOW_SECONDS: Final = 1.0
+
+
+class AlertService:
+    """Registers itself in the context. It reads only what the node has in memory."""
+
+    def __init__(self, context: AdminContext, dispatcher: Dispatcher) -> None:
+        self._context, self._dispatcher = context, dispatcher
+        self.heartbeat: Heartbeat | None = None
+        context.services.add(DISPATCHER, dispatcher)
+        context.services.add(ALERT_FAILURES, self.failures)
+        context.services.add(HEARTBEAT_OUTCOME, self._note_heartbeat)
+        self._configure(is_starting=True)
+
+    def failures(self) -> list[tuple[ConditionKind, str]]:
+        found, heartbeat = self._dispatcher.failures(), self.heartbeat
+        if heartbeat and heartbeat.url == heartbeat_url(self._context) and heartbeat.problem:
+            found.append((ConditionKind.HEARTBEAT_FAILED, heartbeat.problem))
+        return found
+
+    async def run(self, check_now: Callable[[], None]) -> None:
+        """Keep calling `tick`, until cancelled. `check_now` is called when a failure has begun or
+        ended, or the appliance has added an event."""
+        failing: set[ConditionKind] = set()
+        newest = None
+        while True:
+            self.tick()
+            was_failing, failing = failing, {kind for kind, _ in self.failures()}
+            was_newest, newest = newest, next(reversed(self._dispatcher.unrecorded()), None)
+            if failing != was_failing or newest not in (None, was_newest):
+                check_now()
+            await asyncio.sleep(FOLLOW_SECONDS)
+
+    def tick(self) -> None:
+        """Take over changed settings, and begin to send what is due."""
+        self._configure()
+        self._dispatcher.retry_due()
+        if self.heartbeat is not None:
+            self.heartbeat.tick()
+
+    def _configure(self, *, is_starting: bool = False) -> None:
+        self._dispatcher.configure(destinations(self._context))
+        if (url := heartbeat_url(self._context)) is None:
+            self.heartbeat = None
+        elif self.heartbeat is None or self.heartbeat.url != url:
+            from garage_lite.services.alerts.heartbeat import Heartbeat
+
+            self.heartbeat = Heartbeat(self._context, url, is_new=not is_starting)
+
+    def _note_heartbeat(self, url: str, error: NotSent | None) -> None:
+        self._configure()
+        if self.heartbeat is not None and self.heartbeat.url == url:
+            self.heartbeat.note(error)
