@@ -91,6 +91,7 @@ from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.high_water import HighWaterMarks
@@ -523,6 +524,8 @@ async def _open_store(
     stop.push_async_callback(marks.stopped)
     stop.push_async_callback(metadata.close)
     replica = Replica(metadata)
+    if metadata.is_read_only:
+        _check_read_only_start(replica, directory)
     state = NodeState(replica, platform.clock)
     disks.load(state)
     stop.push_async_callback(disks.close)
@@ -531,6 +534,24 @@ async def _open_store(
     index = PackIndex(replica, platform.clock)
     await marks.check(index, state, used, platform.survey, was_snapshot=was_snapshot)
     return metadata, replica, state, marks
+
+
+def _check_read_only_start(replica: Replica, directory: str) -> None:
+    """Only a single node serves metadata that it can't write. A member of a cluster could not
+    record what it promises its peers, nor that its rows are out of date."""
+    row = replica.durable.get(LAYOUT_ROW)
+    history = LayoutHistory.decode(row) if row else None
+    if history is None or not history.current.ready or len(history.nodes()) > 1:
+        raise DataDirError(
+            coded(
+                "path.read_only_member",
+                "{path} is on a read-only file system, where only a single node can start, for"
+                " reading. Check the disk and mount it writable. In a cluster, the other nodes"
+                " serve their copies meanwhile",
+                path=directory,
+            )
+        )
+    log.warning("%s is on a read-only file system. The node only serves reads", directory)
 
 
 def _metadata_disk(disks: Disks, directory: str) -> Disk:
@@ -583,6 +604,7 @@ async def _open_metadata(
         log_file_bytes=log_file_bytes,
         pause=platform.pause,
         snapshots_directory=config.metadata_snapshots_dir,
+        may_be_read_only=True,
     )
     refuse_unfinished_restore(platform.files, config.metadata_dir)
     directory = f"{config.metadata_dir}/{METALOG}"

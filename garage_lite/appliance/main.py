@@ -64,6 +64,7 @@ from garage_lite.server.main import (
     serving,
     tune_interpreter,
 )
+from garage_lite.server.read_only import restart_when_writable
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
@@ -402,7 +403,7 @@ class Appliance:
         try:
             with explaining(config.metadata_dir):
                 await asyncio.to_thread(require_metadata, self._files, config)
-                stop.enter_context(locked(config.metadata_dir))
+                stop.enter_context(locked(config.metadata_dir, to_serve=True))
                 node = await stop.enter_async_context(
                     serving(
                         config,
@@ -412,6 +413,8 @@ class Appliance:
                     )
                 )
             await self.disk_watch.watch(config.metadata_dir)
+            restart = self._restart if self._notifier.is_supervised else None
+            await stop.enter_async_context(in_background(restart_when_writable(node, restart)))
         except BaseException:
             await stop.aclose()
             raise

@@ -117,6 +117,8 @@ def _require_access(directory: str) -> None:
     if not os.path.isdir(directory):
         raise DataDirError(f"{directory} is not a directory")
     if os.statvfs(directory).f_flag & os.ST_RDONLY:
+        if holds_node(directory):
+            return  # It starts for reading.
         raise DataDirError(f"{directory} is read-only: mount a writable volume there")
     needs = {directory: os.R_OK | os.W_OK | os.X_OK}
     for name in _OWN_NAMES:

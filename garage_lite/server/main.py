@@ -46,6 +46,7 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
+from garage_lite.server.read_only import restart_when_writable
 from garage_lite.server.volumes import (
     check_directories,
     has_metadata,
@@ -154,14 +155,16 @@ async def _serve(
     notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     require_metadata(files, config)
-    with locked(config.metadata_dir):
+    with locked(config.metadata_dir, to_serve=True):
         guard = OriginCheck([socket.gethostname()], config.console.public_url)
         console = Console(files, config.metadata_dir, clock, entropy, guard)
         console.account.setup_code()
         console_listeners = ConsoleListeners(console)
+        restart = stopping.restart if notifier.is_supervised else None
         async with (
             console_listeners.listen_all(notifier.inherited_sockets),
-            serving(config, console_listeners, notifier, single_node, defaults),
+            serving(config, console_listeners, notifier, single_node, defaults) as node,
+            in_background(restart_when_writable(node, restart)),
         ):
             notifier.ready()
             notify_launcher()

@@ -44,11 +44,11 @@ class Box(VolumeProcess):
         line = [*self._command(), *map(str, words)]
         return subprocess.run(line, capture_output=True, text=True, timeout=120)
 
-    def call(self, method: str, name: str = "", body: bytes = b"") -> bytes:
+    def call(self, method: str, name: str = "", body: bytes = b"", statuses=(200, 204)) -> bytes:
         signer = Signer(f"127.0.0.1:{self.s3_port}", KEY.access_key, KEY.secret_key, "us-east-1")
         with contextlib.closing(Client(self.endpoint, signer)) as client:
             reply = client.call(method, "photos", name, body=body)
-        assert reply.status in (200, 204), self.log_tail()
+        assert reply.status in statuses, self.log_tail()
         return reply.body
 
     def store(self) -> None:
@@ -256,6 +256,35 @@ def test_a_read_only_mount_is_named(tmp_path, name):
         subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
         node.start()
         node.stop()
+
+
+@pytest.mark.parametrize("was_killed", [False, True])
+def test_a_single_node_serves_reads_from_its_only_disk_when_that_is_read_only(tmp_path, was_killed):
+    require_root("mount a disk")
+    with own_mounts(), small_disk(tmp_path / "disk", 300) as disk:
+        box = Box(disk)
+        box.log = tmp_path / "log"
+        try:
+            box.start()
+            box.store()
+            box.kill() if was_killed else box.stop()
+            subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
+            box.start()
+            box.check()
+            assert b"<Key>large</Key>" in box.call("GET")
+            box.call("PUT", "new", bytes(100_000), statuses=[503])
+            box.call("DELETE", "large", statuses=[503])
+            assert "read-only" in (said := box.run("troubles").stdout) and "permission" not in said
+            assert "another node is running" in box.run("server").stderr
+            subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
+            until(lambda: "Restart the node to accept writes" in box.log_tail())
+            assert "Traceback" not in box.log_tail()
+            box.stop()
+            box.start()
+            box.call("PUT", "new", b"new")
+            box.check()
+        finally:
+            box.kill()
 
 
 def test_the_wizard_and_a_joined_node_on_exfat(tmp_path):

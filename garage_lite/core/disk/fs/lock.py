@@ -17,21 +17,26 @@ _NO_LOCKS: Final = frozenset({errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOSYS, errn
 
 
 @contextlib.contextmanager
-def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
+def locked(directory: str, *, to_write: bool = True, to_serve: bool = False) -> Iterator[None]:
     """Lock the directory for this process. The kernel releases the lock when the process exits.
 
     Raises DataDirError if another process holds the lock, or the directory can't be written or
     locked. With `to_write=False`, a read-only file system is accepted without a lock, because no
-    other process can modify it either.
+    other process can modify it either. With `to_serve`, it is accepted if an earlier node has left
+    its lock file.
     """
+    path = Path(directory) / "lock"
     try:
-        Path(directory).mkdir(mode=0o700, parents=True, exist_ok=True)
-        file = (Path(directory) / "lock").open("a")
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        file = path.open("a")
     except OSError as error:
         if error.errno == errno.EROFS and not to_write:
             yield
             return
-        raise DataDirError(f"can't write to metadata_dir {directory}: {error.strerror}") from error
+        if not (error.errno == errno.EROFS and to_serve and path.exists()):
+            why = error.strerror
+            raise DataDirError(f"can't write to metadata_dir {directory}: {why}") from error
+        file = path.open()
     with file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

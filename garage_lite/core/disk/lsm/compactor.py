@@ -216,10 +216,14 @@ class Compactor:
         """Whether the compactor cannot make progress, so that waiting for it is pointless."""
         return bool(self.error) or _FLUSH in self._backoff
 
-    async def stop(self) -> None:
+    def disable(self) -> None:
+        """Begin no further job."""
         self._stopping = True
         self.reclaimer.stop(Unavailable("the metadata store is closed"))
         self._work.set()
+
+    async def stop(self) -> None:
+        self.disable()
         await self._task
 
     async def _run(self) -> None:

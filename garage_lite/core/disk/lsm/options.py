@@ -30,6 +30,8 @@ class MetadataOptions:
     snapshots_directory: str | None = None
     """Directory for snapshots; None means a subdirectory of the store. On another file system,
     SSTables are copied instead of hard-linked."""
+    may_be_read_only: bool = False
+    """Whether a store on a read-only file system is opened for reading, instead of not at all."""
     memtable_bytes: int = MEMORY_MEMTABLE
     log_file_bytes: int = LOG_FILE_BYTES
     log_files_max: int = 4

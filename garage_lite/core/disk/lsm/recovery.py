@@ -9,6 +9,7 @@ only the first file. The second is therefore used only if everything that it ref
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -82,6 +83,8 @@ class Recovered:
     """The number in the name of the sequence file."""
     repaired: list[str] = field(default_factory=list)
     """Descriptions of damage that has cost nothing."""
+    is_read_only: bool = False
+    """Whether the file system refuses writes. Nothing has then been repaired or removed."""
 
 
 def write_manifest(files: Files, directory: str, manifest: LsmManifest) -> None:
@@ -202,7 +205,18 @@ def _is_current(files: Files, directory: str, names: Sequence[str], manifest: Ls
     return recorded_sequence(names) <= manifest.sequence
 
 
-def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) -> Recovered:
+def is_read_only(files: Files, directory: str) -> bool:
+    """Return whether there is a store whose file system refuses writes. This changes nothing."""
+    try:
+        files.open(f"{directory}/{MANIFEST}", OpenMode.UPDATE).close()
+    except OSError as error:  # `recover` reports the others
+        return error.errno == errno.EROFS
+    return False
+
+
+def recover(
+    files: Files, directory: str, new_id: bytes, log_file_bytes: int, may_be_read_only: bool = False
+) -> Recovered:
     """Recover the store in a directory. An empty or missing one becomes a new store with id
     `new_id`.
 
@@ -210,7 +224,8 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     cannot be read.
     """
     try:
-        found = _read_manifest(files, directory, new_id)
+        only_reads = may_be_read_only and is_read_only(files, directory)
+        found = _read_manifest(files, directory, new_id, only_reads=only_reads)
         names = own_names(files, directory)
         for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX):
             found.next_number = max(
@@ -224,8 +239,9 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
             opened = SSTableFile(files, directory, entry.number, entry.size, room)
             found.opened[entry.number] = opened
             room -= opened.filter_bytes
-        _remove_garbage(files, directory, names, found)
-        _trim_if_stuck(files, directory, found, log_file_bytes)
+        if not only_reads:
+            _remove_garbage(files, directory, names, found)
+            _trim_if_stuck(files, directory, found, log_file_bytes)
     except (PermissionError, NotADirectoryError, FileNotFoundError) as error:
         raise DataDirError(f"the metadata directory {directory} can't be used: {error}") from error
     except OSError as error:
@@ -233,7 +249,7 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     return found
 
 
-def _read_manifest(files: Files, directory: str, new_id: bytes) -> Recovered:
+def _read_manifest(files: Files, directory: str, new_id: bytes, *, only_reads: bool) -> Recovered:
     """Load or create the manifest, and bring its two copies into agreement."""
     if not files.exists(f"{directory}/{MANIFEST}"):
         make_directory_durably(files, directory)
@@ -244,6 +260,8 @@ def _read_manifest(files: Files, directory: str, new_id: bytes) -> Recovered:
         _refuse_unless_empty(directory, names)
     manifest = loaded.manifest
     found = Recovered(manifest, manifest.sequence, manifest.next_number, written=manifest)
+    if only_reads:
+        return replace(found, is_read_only=True)
     if loaded.damaged:
         found.repaired.append(f"{directory}/{loaded.damaged}: restored from redundancy")
     if MANIFEST in names and loaded.damaged != MANIFEST:
@@ -284,7 +302,7 @@ def _find_spares(
             continue
         if files.file_size(f"{directory}/{name}") == log_file_bytes:
             found.spares.append(number)
-        else:
+        elif not found.is_read_only:
             files.remove(f"{directory}/{name}")
 
 
@@ -313,7 +331,7 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
             damage.append(f"{path}: {reader.damage}")
         if reader.damage or holes:  # never reuse a file that cannot be read
             found.damaged.add(use)
-        if last:
+        if last and not found.is_read_only:
             file = files.open(path, OpenMode.UPDATE)
             file.sync()
             file.close()

@@ -114,6 +114,7 @@ __all__ = ["MetadataOptions", "MetadataStatus", "MetadataStore"]
 
 Row = tuple[bytes, bytes | None]
 _SNAPSHOT_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,99}")
+_READ_ONLY: Final = "the node started with its metadata on a read-only file system"
 RECORD_SEQUENCE_SECONDS: Final = 0.25
 """Delay after a write until its loss can be detected even if the process then crashes."""
 
@@ -167,7 +168,8 @@ class MetadataStore:
         self._waiting: list[PendingRecord] = []
         self._waiting_bytes = 0
         self.busy = False  # whether any record is queued for the WAL or being written
-        self._failed = ""
+        self.is_read_only = found.is_read_only
+        self._failed = _READ_ONLY if found.is_read_only else ""
         self._closed = False
         self._waiters: list[asyncio.Future[None]] = []
         self.commits = CommitTimes()
@@ -208,6 +210,9 @@ class MetadataStore:
         self._after_replay(found)
 
     def _after_replay(self, found: Recovered) -> None:
+        if found.is_read_only:
+            self._compactor.disable()
+            return
         suffix_bytes = self._options.suffix_bytes
         replayed = sorted(key for key in found.memtable.rows if suffix_bytes.get(key[0]))
         self._memtables.remove_needless_deletions(replayed, self._is_in_sstables)
@@ -234,7 +239,10 @@ class MetadataStore:
         chosen = options or MetadataOptions()
         new_id = entropy.token(16)
         found = await asyncio.get_running_loop().run_in_executor(
-            None, lambda: recover(files, directory, new_id, chosen.log_file_bytes)
+            None,
+            lambda: recover(
+                files, directory, new_id, chosen.log_file_bytes, chosen.may_be_read_only
+            ),
         )
         store = cls(files, directory, clock, chosen, found)
         for line in store.status().damage:
