@@ -29,6 +29,7 @@ _MODULES: Final = (
     "web.admin.handlers.buckets",
     "web.admin.handlers.cluster",
     "web.admin.handlers.cluster_keys",
+    "web.admin.handlers.disk_jobs",
     "web.admin.handlers.disks",
     "web.admin.handlers.health",
     "web.admin.handlers.health_reports",

@@ -105,28 +105,15 @@ class World:
         else:
             self.files.mark(("deleted", block))
 
-    async def move_all(self) -> None:
-        store = self.store
-        assert store is not None
-        try:
-            for directory in store.directories:
-                leaf = 0
-                while (found := await store.next_leaf(directory, leaf)) is not None:
-                    leaf = found[0] + 1
-                    for copy in found[1]:
-                        await store.move_home(copy)
-        except NodeError:
-            self.refused += 1
-
     async def script(self) -> None:
-        """Run concurrent, repeated and post-deletion puts, then add a disk and rebalance."""
+        """Run concurrent, repeated and post-deletion puts, then add a disk."""
         await self.open(ONE)
         await asyncio.gather(*map(self.put, CONTENTS[:6]))
         await asyncio.gather(self.put(CONTENTS[0]), self.put(CONTENTS[6]), self.put(CONTENTS[6]))
         await asyncio.gather(self.delete(CONTENTS[1]), self.delete(CONTENTS[5]))
         await self.put(CONTENTS[1])
         await self.open(TWO)
-        await asyncio.gather(self.put(CONTENTS[7]), self.put(CONTENTS[2]), self.move_all())
+        await asyncio.gather(self.put(CONTENTS[7]), self.put(CONTENTS[2]))
         await self.delete(CONTENTS[3])
 
 

@@ -94,10 +94,9 @@ def lone_blocks(
 
 async def open_packed(files, directories, replica, state, clock, entropy, options, *, packs=True):
     """Open the block store as a node does. Without `packs`, it writes a file for each block."""
-    index = PackIndex(replica, clock)
-    store = await PackedBlocks.open(
-        Disks(files, clock), directories, state, index, entropy, options
-    )
+    index, disks = PackIndex(replica, clock), Disks(files, clock)
+    disks.load(state)
+    store = await PackedBlocks.open(disks, directories, state, index, entropy, options)
     allow_freeing(store)
     if packs:
         await store.enable_packs()

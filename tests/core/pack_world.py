@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.table.node_state import NodeState
@@ -10,6 +10,8 @@ from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
+from garage_lite.core.disk.pack.move import PackMover
+from garage_lite.core.disk.pack.stale import remove_stale_packs
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.table.specs import SUFFIX_BYTES
@@ -65,3 +67,15 @@ async def maintain(store):
         if not await compact_once(store):
             return
     raise AssertionError("compaction does not come to an end")
+
+
+async def move_packs(store, source, target):
+    """Move all packs of a directory, and remove their old files."""
+    with closing(PackMover(store)) as mover:
+        for pack in store.packs.io.packs_in(source):
+            copy = await mover.copy(pack, source, target)
+            await mover.retry(copy)
+            if not copy.bad:
+                await mover.commit(copy)
+    async for _ in remove_stale_packs(store):
+        pass

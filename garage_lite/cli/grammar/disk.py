@@ -3,7 +3,7 @@
 from typing import Final
 
 from garage_lite.cli.grammar.arguments import ALL_NODES, ON_NODE
-from garage_lite.cli.shell.command import Positional, command
+from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
 DISK: Final = Positional("DISK", "Disk: a path that `disk list` shows, or its mount point")
 
@@ -21,5 +21,29 @@ COMMANDS: Final = (
         DISK,
         ON_NODE,
         run="remote.disks:acknowledge",
+    ),
+    command(
+        "disk remove",
+        "Move a disk's data to the other disks, so that it can be unplugged",
+        DISK,
+        value_option("--to", "DISK", "Fill this disk first"),
+        flag("--gone", "The disk is gone for good: take its data from other nodes or a backup"),
+        flag("--yes", "Confirm --gone"),
+        flag("--no-wait", "Return once the job has started"),
+        ON_NODE,
+        run="remote.disk_jobs:remove",
+    ),
+    command(
+        "disk cancel",
+        "Stop emptying a disk, and use it again",
+        DISK,
+        ON_NODE,
+        run="remote.disk_jobs:cancel",
+    ),
+    command(
+        "disk status",
+        "Show the progress or the outcome of emptying a disk",
+        ON_NODE,
+        run="remote.disk_jobs:status",
     ),
 )

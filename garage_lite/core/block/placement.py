@@ -6,8 +6,8 @@ their hash. Each slice has one primary directory, which receives its new blocks 
 works, and a list of former directories, which may still contain older single files.
 
 A change of directories or capacities moves as few slices as possible. A directory keeps its slices
-up to its new share, and the excess goes to directories below their share. The blocks are moved
-lazily, by the `rebalance` worker.
+up to its new share, and the excess goes to directories below their share. Stored blocks stay where
+they are.
 
 A directory is identified by the random id in its marker file and never by its path, because a disk
 may later be mounted elsewhere.
@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -122,11 +122,6 @@ class Placement:
         for id in self.primary:
             count[id] = count.get(id, 0) + 1
         return count
-
-    def rebalanced(self) -> Placement:
-        """Return the placement after a complete rebalance, when no blocks remain in former
-        directories."""
-        return replace(self, former=((),) * SLICES)
 
     def ids(self) -> set[bytes]:
         """Return the ids of all directories in this placement."""

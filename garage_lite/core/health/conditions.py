@@ -49,6 +49,7 @@ class ConditionKind(Enum):
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
     DATA_RECOVERED = "data_recovered"
+    DISK_EMPTIED = "disk_emptied"
     """The peers or a backup have restored the metadata or the blocks that the node had lost."""
     METADATA_OLDER = "metadata_older"
     WRITES_DISCARDED = "writes_discarded"
@@ -98,6 +99,7 @@ MOMENTARY: Final = frozenset(
     {
         ConditionKind.BLOCKS_DAMAGED,
         ConditionKind.DATA_RECOVERED,
+        ConditionKind.DISK_EMPTIED,
         ConditionKind.NOTIFICATIONS_DROPPED,
         ConditionKind.UPDATE_AVAILABLE,
     }
@@ -183,6 +185,8 @@ class HealthCondition:
         """The name of the texts that describe the condition."""
         if self.kind is ConditionKind.DATA_RECOVERED and "backup" in self.detail:
             return "data_healed"
+        if self.kind is ConditionKind.DISK_EMPTIED:
+            return f"disk_emptied_{self.detail.get('outcome')}"
         if IS_BACK in self.detail:
             return "node_back" if self.detail[IS_BACK] else "node_removed"
         if self.detail.get(IS_RETIRED):
@@ -293,6 +297,8 @@ class Observations:
     """The size of the blocks that are kept until the losses are accepted, if known."""
     recovery: tuple[int, str] | None = None
     """The time and the reason of a recent recovery from the peers."""
+    emptied_disks: tuple[tuple[int, str, str, int], ...] = ()
+    """The time, path, outcome and number of lost files of each disk that was emptied recently."""
     skew_seconds: float = 0
     """How far this node's clock is ahead of the others'."""
     clock_holds_writes: bool = False
@@ -514,6 +520,9 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         if observed.recovery[1].startswith(FROM_BACKUP):
             detail["backup"] = observed.recovery[1].removeprefix(FROM_BACKUP)
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
+    for at_ms, path, outcome, count in observed.emptied_disks:
+        detail = {"name": name, "at": at_ms, "path": path, "outcome": outcome, "count": count}
+        yield HealthCondition(ConditionKind.DISK_EMPTIED, me, detail)
 
 
 def _backup_conditions(

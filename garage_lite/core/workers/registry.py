@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from contextlib import suppress
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
@@ -12,7 +14,9 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
-from garage_lite.core.disk.block.directories import BLOCKS_LOST
+from garage_lite.core.disk.block.directories import BLOCKS_LOST, DISK_JOBS
+from garage_lite.core.errors import StorageFailed
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
@@ -43,6 +47,9 @@ from garage_lite.core.workers.table.dead_nodes import DeadNodeWorker
 from garage_lite.core.workers.table.early_cascade import EarlyCascadeWorker
 from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
+
+if TYPE_CHECKING:
+    from garage_lite.core.workers.block.emptying.service import EmptyingJobs, EmptyingStatus
 
 
 class Workers:
@@ -101,9 +108,13 @@ class Workers:
         self.runner.add(self.block_moves)
         self._add_table_workers(blocks, sync, state, node, boot, losses.is_any_in_doubt)
         self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
+        self._state, self._cluster = state, sync.cluster
+        self._lost_blocks = LostBlocks(self.resync, losses.record, state)
+        self.absent_from_backups: frozenset[BlockHash] = frozenset()
+        """The missing blocks for which every backup has been searched in vain."""
         self.losses = LossWorker(
             losses,
-            LostBlocks(self.resync, losses.record, state),
+            self._lost_blocks,
             store,
             self.is_recovering,
             self._is_presence_check_running,
@@ -169,6 +180,36 @@ class Workers:
         )
         self.runner.start_job(fetch.job(missing))
 
+    @cached_property
+    def emptying(self) -> EmptyingJobs:
+        """The jobs that empty data directories. The first use resumes those of the last run."""
+        from garage_lite.core.workers.block.emptying.healing import Healers
+        from garage_lite.core.workers.block.emptying.service import EmptyingJobs
+
+        def are_peers_up() -> bool:
+            others = set(self._layout.lookup.nodes) - {self._cluster.node}
+            return all(map(self._cluster.is_up, others))
+
+        def backup_may_heal() -> bool:
+            destinations = BackupRecord.load(self._state.get).destinations
+            has_backup = self._layout.single_node and any(each.good_ms for each in destinations)
+            return has_backup and not self.resync.not_found <= self.absent_from_backups
+
+        names_of = self._lost_blocks.names_of
+        healers = Healers(self.resync, are_peers_up, backup_may_heal, names_of)
+        jobs = EmptyingJobs(healers, self._state, self.runner)
+        jobs.resume()
+        return jobs
+
+    def emptying_statuses(self) -> list[EmptyingStatus]:
+        """Like `emptying.statuses`, but load nothing on a node that has never emptied a disk."""
+        is_used = "emptying" in vars(self) or any(
+            d.is_leaving for d in self.store.files.directories
+        )
+        with suppress(StorageFailed):
+            is_used = is_used or self._state.get(DISK_JOBS) is not None
+        return self.emptying.statuses() if is_used else []
+
     def _may_be_stale(self) -> bool:
         """Return whether this node may have rows that were deleted elsewhere long ago."""
         recovering = self._recovering
@@ -186,6 +227,7 @@ class Workers:
             if self._layout.lookup.ready:
                 self.runner.start()
 
+        self.emptying_statuses()  # resumes the jobs
         self._layout.on_change(with_a_layout)
         with_a_layout()
 

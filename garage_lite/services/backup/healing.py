@@ -14,6 +14,7 @@ from typing import Final
 
 from garage_lite.core.block.resync import resync_rows
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.conditions import FROM_BACKUP
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.text.plurals import format_count
@@ -58,16 +59,25 @@ class Healer:
         due_us = 0 if self._ended_us is None else self._ended_us + pause_us(self._failures)
         if clock.monotonic_us() < due_us or not self._node.layout.single_node:
             return 0
-        before = self._healed
+        before, wanted, workers = self._healed, frozenset(self._queue.not_found), self._node.workers
+        unread = {
+            each.address
+            for each in BackupRecord.load(self._node.state.get).destinations
+            if each.good_ms
+        }
         for location in sorted(locations, key=lambda each: not each.is_folder):
-            await self._heal_from(location)
-        self._left = frozenset(self._queue.not_found)
-        self._failures = self._failures + 1 if self._left else 0
+            if await self._heal_from(location):
+                unread.discard(location.address)
+        self._left = wanted & self._queue.not_found
+        workers.absent_from_backups = frozenset() if unread else self._left
+        is_awaited = unread and any(job.phase for job in workers.emptying_statuses())
+        self._failures = self._failures + 1 if self._left and not is_awaited else 0
         self._ended_us = clock.monotonic_us()
         return self._healed - before
 
-    async def _heal_from(self, location: Location) -> None:
-        before = self._healed
+    async def _heal_from(self, location: Location) -> bool:
+        """Return whether the backup has been searched."""
+        before, is_searched = self._healed, True
         try:
             if blocks := await self._missing():
                 async with open_repository(self._host, location) as repository:
@@ -76,10 +86,12 @@ class Healer:
                         blocks = await self._missing()
         except GarageLiteError as error:
             log.warning("Lost blocks can't be taken from %s: %s", location.address, error.message)
+            is_searched = False
         if self._healed > before:
             count = format_count(self._healed - before, "lost block")
             log.warning("Recovered %s from the backup in %s.", count, location.address)
             self._node.workers.losses.tracker.note_recovery(FROM_BACKUP + location.address)
+        return is_searched
 
     async def _missing(self) -> list[BlockHash]:
         known = {*self._queue.not_found, *(one for one, _ in await failed_entries(self._store))}

@@ -101,9 +101,7 @@ def test_places_are_kept_and_forgotten(
         primary not in former
         for primary, former in zip(placement.primary, placement.former, strict=True)
     )
-    settled = placement.rebalanced()
-    assert settled.primary == placement.primary and not any(settled.former)
-    assert place(third, settled) == settled
+    assert place(third, placement) == placement
 
 
 def test_a_read_only_directory_keeps_its_blocks_and_gets_none() -> None:

@@ -162,6 +162,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     }
     # For GiveUpClusterKey, see tests/cli/test_cluster_key.py.
     elsewhere |= {"CreateRecoveryKit", "GiveUpClusterKey", "ClusterLayoutSkipDeadNodes"}
+    elsewhere |= {"RemoveDisk", "CancelDiskJob"}  # see handlers/test_disk_jobs.py
     elsewhere.add("RemoveLostNodes")  # see health/test_lost_nodes.py
     assert set(OPERATIONS) - answers.asked == elsewhere
 
@@ -328,5 +329,6 @@ async def _node(answers: Answers) -> None:
     disk = answers.lone.context.blocks.files.directories[0].disk
     disk.note(DiskEvent.READ_FAILED, "Input/output error")
     await answers.here("ListDisks")
+    await answers.here("GetDiskJobs")
     await answers.here("AcknowledgeDisk", {"disk": disk.id})
     await answers.here("AcceptLosses", {"kinds": ["repaired"]})

@@ -55,7 +55,7 @@ from garage_lite.core.disk.monitor import (
 )
 from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.errors import DataDirError, DiskFull, DiskUnavailable, NodeError
-from garage_lite.core.health.disks import MAY_TAKE_WRITES, DiskEvent, DiskRole, DiskState
+from garage_lite.core.health.disks import MAY_TAKE_WRITES, Cause, DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
 
@@ -68,6 +68,8 @@ RESERVE_PART: Final = 100
 BLOCKS_LOST: Final = "blocks/lost"
 """Flag that is set when a directory is abandoned, until every block that it may have held is queued
 for resync."""
+DISK_JOBS: Final = "disk jobs"
+"""The name under which the jobs that empty directories are stored."""
 _MARKER_BYTES_MAX: Final = 4096
 _PROBE: Final = "probe"
 _OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
@@ -107,6 +109,12 @@ class BlockDirectory:
     def weight(self) -> int:
         """Its share of the new blocks."""
         return 0 if self.read_only else self.capacity or 1
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether it is being emptied or has been, whatever else is wrong with its disk."""
+        causes = self.disk.health.causes
+        return Cause.EMPTYING in causes or Cause.EMPTIED in causes
 
     @property
     def writable(self) -> bool:
@@ -371,6 +379,7 @@ async def forget_directories(state: SmallState) -> None:
     """Make the next `open_directories` treat every directory as new, for a restore."""
     await state.set(_REMEMBERED, None)
     await state.set(STATES, None)
+    await state.set(DISK_JOBS, None)
     await forget_placement(state)
 
 

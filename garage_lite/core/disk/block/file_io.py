@@ -105,6 +105,8 @@ class SingleFileIo:
     def __init__(self, io: BlockIo) -> None:
         self.usage = BlockUsage()
         self.leaves = {each: Leaves(io.files, each.path) for each in io.directories.values()}
+        self.abandoned: set[BlockDirectory] = set()
+        """The directories whose files have been copied elsewhere, and are no longer used."""
         self._io = io
         self._files = io.files
 
@@ -114,7 +116,7 @@ class SingleFileIo:
         """Return the directories that may have a block's files, most likely first."""
         used, io = self._io.used_directories, self._io
         found = (io.directories[id] for id in io.placement.search_order(block, io.directories))
-        return [each for each in found if each in used]
+        return [each for each in found if each in used and each not in self.abandoned]
 
     def candidates(self, block: BlockHash, directory: BlockDirectory) -> list[BlockCopy]:
         return [BlockCopy(directory, BlockName(block, compressed=each)) for each in (False, True)]
@@ -305,6 +307,12 @@ class SingleFileIo:
             return PAGE_BYTES + sum(self._allocated(copy.path) for copy in copies)
 
         return self.usage.changing(copies[0].directory, leaf, measure)
+
+    def discount(self, directory: BlockDirectory, block: BlockHash, size: int) -> None:
+        """Stop counting a file that stays on a disk that is being emptied."""
+        sizes = iter((allocated_bytes(size), 0))
+        with self.usage.changing(directory, leaf_of(block), sizes.__next__):
+            return
 
     def _allocated(self, path: str) -> int:
         try:

@@ -144,7 +144,7 @@ class SingleFileWriter(BlockWrite):
     def _is_trusted(self, directory: BlockDirectory) -> bool:
         """After an error, a name may be in the cache alone, and a second sync would not tell."""
         disk = directory.disk
-        if self._context.choice.has_choice and disk.is_slow:
+        if directory.is_leaving or (self._context.choice.has_choice and disk.is_slow):
             return False
         return _DISTRUSTED.isdisjoint(disk.health.causes)
 
@@ -153,35 +153,24 @@ class SingleFileWriter(BlockWrite):
         await self._single.sync_changes(done)
         self._context.counts.stored_bytes += sum(change.stored_bytes for change in done)
 
-    async def move(self, copy: BlockCopy, home: BlockDirectory) -> bool:
-        """Implement `move_home` for a misplaced file."""
-        if copy.directory.read_only or not home.writable:
-            return False
-        single, write = self._single, self._context.write
-        try:
-            async with single.locks.hold(copy.name.block):
-                moved = await write(
-                    partial(self._copy, copy, home), f"{copy.path} could not be removed"
-                )
-                if isinstance(moved, bool):
-                    return moved
-                await single.sync_changes([moved])
-                removed = await write(partial(single.io.remove, copy), "not removed")
-                await single.sync_changes([removed])
-        except CorruptCopy:
-            await single.quarantine(copy)
-            raise
-        self._context.counts.moved += 1
-        return True
+    async def copy(self, directory: BlockDirectory, blocks: StoredBlocks) -> None:
+        """Write blocks whose old files are about to be given up. This may exceed the limit."""
+
+        def write() -> list[UnsyncedChange]:
+            directory.check_mounted()
+            return [
+                self._write(BlockCopy(directory, BlockName(block, each.compressed)), each.buffers)
+                for block, each in blocks
+            ]
+
+        async with self._single.locks.hold(*(block for block, _ in blocks)):
+            done = await self._context.write(write, "a block was not copied", directory)
+            await self._single.sync_changes(done)
+            if not self._io.fsync:
+                sync = partial(self._files.sync_file_system, directory.path)
+                await self._context.write(sync, "a block was not copied", directory)
 
     # --- blocking
-
-    def _copy(self, copy: BlockCopy, home: BlockDirectory) -> UnsyncedChange | bool:
-        if not self._files.exists(copy.path):
-            return True
-        if not home.mounted() or not home.has_room(self._files.file_size(copy.path)):
-            return False
-        return self._write(BlockCopy(home, copy.name), self._io.read_stored(copy).buffers)
 
     def _put_all(self, directory: BlockDirectory, puts: Sequence[_Put]) -> list[UnsyncedChange]:
         """Write and sync the files. The caller must still sync their directories."""

@@ -29,7 +29,7 @@ from garage_lite.core.errors import (
     NodeError,
     StorageFailed,
 )
-from garage_lite.core.health.disks import Cause, DiskState
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
 
@@ -101,6 +101,8 @@ class SingleFiles:
 
         left = list(blocks)
         for directory in self._context.io.used_directories:
+            if directory in self.io.abandoned:
+                continue
             if left and (self.may_exist or not self._is_hung(directory)):
                 job = partial(look, directory, left)
                 left = await self._context.look(job, directory, wait_if_slow=wait_if_slow)
@@ -173,7 +175,7 @@ class SingleFiles:
             present = self.is_stored(block)
             for directory in context.io.used_directories:
                 is_ready = context.is_available(directory) and not self._is_hung(directory)
-                is_kept = directory.read_only or Cause.EMPTYING in directory.disk.health.causes
+                is_kept = directory.read_only or directory.is_leaving
                 if not is_kept and (self.may_exist or is_ready):
                     job = partial(self.io.remove_all, block, directory)
                     what = f"block {block.hex()} was not deleted"

@@ -87,6 +87,11 @@ class StorageSpace:
         self.limit = limit
         self.limit_changed.set()
 
+    def count_again(self) -> None:
+        """Have the blocks counted again, because other files are in use now."""
+        self.counted.clear()
+        self.limit_changed.set()
+
     async def wait_until_counted(self, seconds: float) -> None:
         """If a limit is set, wait at most `seconds` for `counted`."""
         if self.limit is not None:

@@ -9,6 +9,9 @@ lookup       whether indexed records are on disk, without blocking the event loo
 scan         reading the records of a pack without the index
 rescan       bringing the index up to date with the packs, after a crash or a restore
 compaction   reclaiming the space of deleted records, and merging small packs
+move         moving whole packs to other data directories
+pins         which copy of a moved pack is in use
+stale        removing or using the old files of moved packs
 convert      moving single files into packs
 workspace    the free space that compaction needs on btrfs
 stopped      finding records on the disks of a stopped node, with or without the index

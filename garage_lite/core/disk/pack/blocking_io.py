@@ -28,7 +28,8 @@ from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.usage import BlockUsage
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
-from garage_lite.core.health.disks import Cause, DiskState
+from garage_lite.core.disk.pack.pins import PackPins
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ports import Files, OpenMode
 
 _NO_HOLES: Final = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, *NO_SPACE_ERRNOS})
@@ -47,8 +48,10 @@ def list_packs(files: Files, directory: str) -> list[bytes]:
 class PackIo:
     """The packs in several data directories. The methods may be called from several threads."""
 
-    def __init__(self, files: Files, directories: Sequence[BlockDirectory]) -> None:
+    def __init__(self, files: Files, directories: Sequence[BlockDirectory], pins: PackPins) -> None:
         self.files = files
+        self.pins = pins
+        self._by_id: dict[bytes | None, BlockDirectory] = {each.id: each for each in directories}
         self.directories = directories
         self.usage = BlockUsage()
         """Counts packs by the first bytes of their ids, as it counts blocks by their hashes."""
@@ -72,8 +75,16 @@ class PackIo:
 
     def known_directory(self, pack: bytes) -> BlockDirectory | None:
         """Return the directory in which a pack was last seen, unless that has been emptied."""
-        known = self._places.get(pack)
+        known = self._pinned_directory(pack) or self._places.get(pack)
         return None if known is None or known.disk.state is DiskState.EMPTIED else known
+
+    def _pinned_directory(self, pack: bytes) -> BlockDirectory | None:
+        pinned = self._by_id.get(self.pins.get(pack))
+        return None if pinned is None or pinned.disk.state is DiskState.EMPTIED else pinned
+
+    def is_stale(self, pack: bytes, directory: BlockDirectory) -> bool:
+        """Return whether a pack's file in this directory must not be used. See `pins.py`."""
+        return self._pinned_directory(pack) not in (None, directory)
 
     def directory_of(self, pack: bytes) -> BlockDirectory:
         """Return the directory of a pack. For an unknown pack, return one that could not be listed
@@ -150,9 +161,11 @@ class PackIo:
         Of two copies of a pack, one in a directory that is being given up is not used.
         """
         packs = list_packs(self.files, directory.path)
+        packs = [pack for pack in packs if not self.is_stale(pack, directory)]
         if directory.mounted():
             self._listed.add(directory)
         for pack in packs:
+            self._places.setdefault(pack, directory)
             known = self.known_directory(pack)
             if known is None or (_is_leaving(known) and not _is_leaving(directory)):
                 self._places[pack] = directory
@@ -261,11 +274,13 @@ class PackIo:
     def leaf_bytes(self, directory: BlockDirectory, leaf: int) -> int:
         start = leaf.to_bytes(2, "big")
         packs = [pack for pack in list(self._places) if pack.startswith(start)]
-        return sum(self.allocated(pack) for pack in packs if self._places.get(pack) is directory)
+        return sum(
+            self.allocated(pack) for pack in packs if self.known_directory(pack) is directory
+        )
 
 
 def _is_leaving(directory: BlockDirectory) -> bool:
-    return directory.read_only or Cause.EMPTYING in directory.disk.health.causes
+    return directory.read_only or directory.is_leaving
 
 
 def _leaf_of(pack: bytes) -> int:

@@ -249,6 +249,10 @@ class PackCompaction:
             if (workspace := self._workspaces[directory]).lacks_reserve:
                 await self._packs.run(workspace.restore, directory)
 
+    def note_move(self, pack: bytes) -> None:
+        """Forget what is known about a pack that is in another directory now."""
+        self.small.pop(pack, None)
+
     # --- one pack
 
     async def compact(

@@ -78,7 +78,7 @@ class PackLookup:
         context, io = self._context, self._io
 
         def has_pack(directory: BlockDirectory) -> bool:
-            if io.size_in(pack, directory) is not None:
+            if not io.is_stale(pack, directory) and io.size_in(pack, directory) is not None:
                 return True
             directory.check_mounted()
             return False

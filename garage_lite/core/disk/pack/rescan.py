@@ -60,6 +60,8 @@ class PackRescan:
         """The offset at which to begin, by pack. No space of these packs may be freed."""
         self.unreadable: set[bytes] = set()
         """Packs that were not scanned completely. They are left alone until the next start."""
+        self.moving: set[bytes] = set()
+        """Packs that are being moved to another directory, and must stay as they are."""
         self._io = io
         self._index = index
         self._run = run
@@ -78,8 +80,13 @@ class PackRescan:
         ]
 
     def protects(self, pack: bytes) -> bool:
-        """Return whether a pack may have needed records that are not in the index."""
-        return pack in self.waiting or pack in self.unreadable or bool(self.returned)
+        """Return whether a pack may have needed records that are not in the index, or is moving."""
+        return (
+            pack in self.waiting
+            or pack in self.unreadable
+            or pack in self.moving
+            or bool(self.returned)
+        )
 
     @property
     def is_due(self) -> bool:
@@ -190,7 +197,7 @@ class PackRescan:
         size = self._io.size(pack) or 0
         if not size:
             self._check_mounted()
-        if size <= end or self._io.directory_of(pack).read_only:
+        if size <= end or not self._io.directory_of(pack).writable:
             return size
         try:
             self._io.truncate(pack, end)

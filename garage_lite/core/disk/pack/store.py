@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
+from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.block.pack_index import location_row
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy
@@ -31,7 +31,7 @@ from garage_lite.core.disk.block.context import (
     BlockOptions,
     FileCheckResult,
 )
-from garage_lite.core.disk.block.directories import BlockDirectory, open_directories, save_placement
+from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
 from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.guarded_files import GuardedFiles
@@ -46,6 +46,7 @@ from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
 from garage_lite.core.disk.pack.index import PackIndex, set_location
 from garage_lite.core.disk.pack.lookup import PackLookup
+from garage_lite.core.disk.pack.pins import PackPins
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import (
@@ -109,7 +110,7 @@ class PackedBlocks:
         """False once no data directory is known to have single files."""
         self._io = block_io
         self._state = state
-        self._pack_io = io = PackIo(block_io.files, self.directories)
+        self._pack_io = io = PackIo(block_io.files, self.directories, PackPins(state))
         self.lookup = PackLookup(context, io)
         self._usages = {"block usage": self.single_files.io.usage, "pack usage": io.usage}
         """The counts for the storage limit, by the names under which they are saved."""
@@ -218,10 +219,10 @@ class PackedBlocks:
 
     def begin_write(self) -> BlockWrite:
         """Return a write of blocks that the caller completes with rows of its own."""
-        return PackWrite(self.packs) if self.writes_packs else self._file_writer
+        return PackWrite(self.packs) if self.writes_packs else self.file_writer
 
     @cached_property
-    def _file_writer(self) -> SingleFileWriter:
+    def file_writer(self) -> SingleFileWriter:
         from garage_lite.core.disk.block.file_writer import SingleFileWriter
 
         return SingleFileWriter(self.context, self.single_files)
@@ -231,7 +232,7 @@ class PackedBlocks:
             has_file = self.has_single_files and self.single_files.has(block)
         except DiskUnavailable:
             return None
-        return self._file_writer if has_file else None
+        return self.file_writer if has_file else None
 
     async def put_batch(self, blocks: PlainBlocks, *, compress: bool) -> None:
         """Store blocks whose hashes the caller has just computed, and return once they are durable.
@@ -655,7 +656,7 @@ class PackedBlocks:
             if self._state.get(name) is not None:
                 await self._state.set(name, None)
 
-    # --- scrub and rebalance
+    # --- walking and checking
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int
@@ -742,43 +743,6 @@ class PackedBlocks:
         if self.index.location(record.block) == record.location:
             log.warning("The header of block %s is damaged; it is rewritten.", record.block.hex())
             await move_records(self.packs, directory, [(record, stored)])
-
-    def home(self, block: BlockHash) -> BlockDirectory:
-        """Return the data directory that the placement assigns to a block."""
-        return self._io.directories[self._io.placement.primary_for(block)]
-
-    async def move_home(self, copy: BlockCopy) -> bool:
-        """Move a copy to its home directory, and return True once it is no longer misplaced.
-
-        Return False if it cannot be moved because of a full or read-only directory. The new copy is
-        durable before the old one is removed. Raises BlockCorrupt after quarantining a corrupt
-        copy, and StorageFailed.
-        """
-        block, home = copy.name.block, self.home(copy.name.block)
-        if home is copy.directory:
-            return True
-        if copy.location is None:
-            return await self._file_writer.move(copy, home)
-        if self.index.location(block) is None:
-            return True
-        size = copy.location.length + HEADER_BYTES
-        if copy.directory.read_only or not (self.writes_packs and home.writable):
-            return False
-        if not await self.context.read(lambda: home.mounted() and home.has_room(size)):
-            return False
-        stored = await self._from_good_copy(block, self._io.read_stored)
-        if (before := self.index.location(block)) is not None:
-            await move_records(self.packs, home, [(PackRecord(block, before), stored)])
-            await self._punch(before)
-        now = self.index.location(block)
-        is_home = now is None or self._pack_io.directory_of(now.pack) is home
-        self.counts.moved += is_home
-        return is_home
-
-    async def finish_rebalance(self) -> None:
-        """Forget the previous placement, after `move_home` has been applied to every file."""
-        self._io.placement = self._io.placement.rebalanced()
-        await save_placement(self._state, self._io.placement)
 
     def directory_spaces(self) -> list[DirectorySpace]:
         """Return the space on the disk of each data directory. Raises StorageFailed."""

@@ -280,6 +280,8 @@ class _Attempt:
 
     def run(self, appender: PackAppender, directory: BlockDirectory, is_copy: bool) -> None:
         blocks = self._prepare()
+        if directory.is_leaving:  # since it was chosen
+            directory.check_writable()
         if is_copy:
             directory.check_mounted()
         else:

@@ -12,6 +12,7 @@ layout.
     lost_blocks      records the blocks that no node has as a loss
     references       restores references and finds unreferenced blocks after a loss
     rebalance        moves blocks between data directories; queues all blocks for resync
+    emptying/        empties a data directory, and evens out the others
     layout_change    queues the blocks of partitions that this node gained or lost
     drain            checks whether a removed node still stores blocks
     orphan_refs      deletes block references left by interrupted writes

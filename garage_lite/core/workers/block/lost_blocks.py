@@ -81,7 +81,7 @@ class LostBlocks:
         old = self._record.get(KIND)
         if blocks and (blocks == self._recorded or (old is None and self._are_accepted(blocks))):
             return
-        names = await self._names(blocks)
+        names = await self.names_of(blocks)
         if names is None and (is_checking or (await missing_blocks(self._queue)).waiting):
             return
         self._recorded = blocks if names is not None else frozenset()
@@ -115,7 +115,7 @@ class LostBlocks:
             if not number % BATCH:
                 await asyncio.sleep(0)
 
-    async def _names(self, blocks: frozenset[BlockHash]) -> tuple[str, ...] | None:
+    async def names_of(self, blocks: frozenset[BlockHash]) -> tuple[str, ...] | None:
         """Return the objects that need the blocks, as far as known, or None if none does."""
         tables = self._store.tables
         wanted: dict[Reference, None] = {}

@@ -115,6 +115,11 @@ class PackWorker:
                 self._retries.pop(pack, None)
             await compaction.update_open_packs()
             await asyncio.sleep(0)  # many packs in a row may be skipped without a step
+        if blocks.packs.io.pins.is_cleanup_due and self._may_compact():
+            from garage_lite.core.disk.pack.stale import remove_stale_packs
+
+            async for _ in remove_stale_packs(blocks):
+                yield
         if failure is not None:
             raise failure
         if self._may_compact():

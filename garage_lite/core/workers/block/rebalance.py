@@ -1,20 +1,21 @@
-"""One-shot walks over all blocks, which move each to its home directory or queue each for resync.
+"""One-shot workers that move blocks between data directories, or queue each block for resync.
 
 An operator starts them (`repair rebalance`, `repair blocks`). They run to completion in the
-background and may be started again. They do not survive a restart.
+background and may be started again. They do not survive a restart, but the emptying of a directory
+does.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
-from garage_lite.core.errors import BlockCorrupt, NodeError
+from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
@@ -26,10 +27,14 @@ from garage_lite.core.workers.runtime.runner import (
 )
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
 
+if TYPE_CHECKING:
+    from garage_lite.core.workers.block.emptying.service import EmptyingJobs
+
 log = logging.getLogger(__name__)
 
 QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record. Each needs two rows of about 100 bytes."""
+_POLL_US: Final = 200_000
 
 
 async def walk(store: BlockStore) -> AsyncIterator[BlockCopy]:
@@ -68,66 +73,53 @@ async def walk_packs(store: BlockStore) -> AsyncIterator[BlockCopy]:
 
 
 class RebalanceWorker:
-    """A worker that moves blocks to their home directories, one file per step."""
+    """A worker that empties the `read_only` directories and evens out the others."""
 
     name = "Block rebalance worker"
 
-    def __init__(self, store: BlockStore, variables: LiveVariables) -> None:
-        self._store = store
-        self._variables = variables
-        self._walk = self._copies()
-        self._is_last_walk = False
-        self._pace = Tranquilizer()
-        self.moved = 0
-        self.stayed = 0
-        """Number of misplaced files that could not be moved."""
+    def __init__(self, store: BlockStore, variables: LiveVariables, jobs: EmptyingJobs) -> None:
+        from garage_lite.core.workers.block.emptying.balance import Rebalance
 
-    async def _copies(self) -> AsyncIterator[BlockCopy]:
-        """Yield the packed blocks in order, and then all blocks, to find those that are left."""
-        async for copy in walk_packs(self._store):
-            at = self._store.files.index.location(copy.name.block)
-            if at == copy.location:  # neither moved nor quarantined
-                yield copy
-        self._is_last_walk = True
-        async for copy in walk(self._store):
-            yield copy
+        self.run = Rebalance(store, jobs)
+        self._clock = store.clock
+        self._variables = variables
+        self._steps = self.run.steps()
+        self._pace = Tranquilizer()
 
     async def work(self) -> StepResult:
+        run, start = self.run, self._clock.monotonic_us()
         try:
-            copy = await anext(self._walk, None)
-        except NodeError:
-            self.stayed += 1  # the walk ends here, so the remaining files are unchecked
+            step = await anext(self._steps, None)
+        except Exception:
+            run.failures.append("it broke off")
             raise
-        if copy is None:
-            if not self.stayed:
-                await self._store.files.finish_rebalance()
-            log.info("rebalance finished: %d blocks moved, %d not moved", self.moved, self.stayed)
+        if step is None:
+            level, but = (logging.ERROR, ", but ") if run.failures else (logging.INFO, "")
+            log.log(level, "rebalance finished: %s%s%s", self._counts, but, "; ".join(run.failures))
             return DONE
-        if copy.name.corrupted or self._store.files.home(copy.name.block) is copy.directory:
-            return BUSY
-        clock = self._store.clock
-        start = clock.monotonic_us()
-        await self._move(copy)
-        rest = self._pace.rest_us(clock.monotonic_us() - start, self._variables[SCRUB_TRANQUILITY])
-        return StepResult(WorkerState.THROTTLED, rest)
+        if step.obstacle is not None:
+            raise Unavailable(step.obstacle)
+        if step.is_waiting:
+            return StepResult(WorkerState.THROTTLED, _POLL_US)
+        took_us = self._clock.monotonic_us() - start
+        rest_us = self._pace.rest_us(took_us, self._variables[SCRUB_TRANQUILITY])
+        return StepResult(WorkerState.THROTTLED, rest_us)
 
-    async def _move(self, copy: BlockCopy) -> None:
-        is_last_try = self._is_last_walk
-        try:
-            moved = await self._store.files.move_home(copy)
-        except NodeError as error:
-            log.warning("rebalance: %s", error.message)
-            moved = False
-            is_last_try |= isinstance(error, BlockCorrupt)
-        self.moved += moved
-        self.stayed += is_last_try and not moved
+    @property
+    def _counts(self) -> str:
+        run = self.run
+        emptied = f", read_only directories emptied: {run.emptied}" if run.emptied else ""
+        return f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved{emptied}"
 
     async def wait(self) -> None:
         return
 
     def progress(self) -> WorkerProgress:
-        lines = [f"{format_count(self.moved, 'block')} moved, {self.stayed} not moved"]
-        return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
+        return WorkerProgress(
+            tranquility=self._variables[SCRUB_TRANQUILITY],
+            freeform=[self._counts],
+            failure="; ".join(self.run.failures) or None,
+        )
 
 
 class BlockRepairWorker:
@@ -147,7 +139,7 @@ class BlockRepairWorker:
         self._store = store
         self._done = done
         self._met_all_references = False
-        self._is_incomplete = False
+        self._failure: str | None = None
         self._blocks = self._all_blocks()
         self._rows: dict[BlockHash, list[Row]] = {}
         """Rows that are not yet written. They are kept so that a failed write can be retried."""
@@ -184,15 +176,16 @@ class BlockRepairWorker:
             self._met_all_references = True
             async for copy in walk(self._store):
                 yield copy.name.block
-        except NodeError:
-            self._is_incomplete = True
+        except Exception as error:
+            self._failure = f"not all blocks were found: {error}"
             raise
 
     async def wait(self) -> None:
         return
 
     def progress(self) -> WorkerProgress:
-        progress = "incomplete" if self._is_incomplete else None
         return WorkerProgress(
-            progress=progress, freeform=[f"{format_count(self.queued, 'block')} queued"]
+            progress="incomplete" if self._failure else None,
+            freeform=[f"{format_count(self.queued, 'block')} queued"],
+            failure=self._failure,
         )

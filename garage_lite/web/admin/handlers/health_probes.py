@@ -87,6 +87,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         recovery=recovery
         if recovery and context.clock.now_ms() - recovery[0] < _RECENT_MS
         else None,
+        emptied_disks=_emptied_disks(context),
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
         damaged_blocks=context.workers.scrub.state.corruptions,
@@ -138,6 +139,14 @@ async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
     if len(context.known) == 1:  # no node exists that a waiting block could come from
         missing = MissingBlocks(sum(missing), 0)
     return missing, is_checking
+
+
+def _emptied_disks(context: AdminContext) -> tuple[tuple[int, str, str, int], ...]:
+    return tuple(
+        (at_ms, job.record.path, job.outcome, job.record.lost_file_count)
+        for job in context.workers.emptying_statuses()
+        if job.outcome and context.clock.now_ms() - (at_ms := job.record.ended_ms or 0) < _RECENT_MS
+    )
 
 
 def _limit(context: AdminContext) -> LimitStatus | None:

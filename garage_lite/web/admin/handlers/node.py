@@ -233,7 +233,9 @@ _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
     "multipartUploads": _quorum_repair(UploadRepair),
     "blockRefs": _quorum_repair(BlockRefRepair),
     "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.workers.resync)),
-    "rebalance": lambda here: _launch(here, RebalanceWorker(here.blocks, here.workers.variables)),
+    "rebalance": lambda here: _launch(
+        here, RebalanceWorker(here.blocks, here.workers.variables, here.workers.emptying)
+    ),
     "aliases": _quorum_repair(AliasRepair),
     "clearResyncQueue": lambda here: _launch(
         here, ClearResyncQueue(here.blocks, here.workers.check_presence)

@@ -52,12 +52,13 @@ async def test_swapped_mounts_are_recognised(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
     block = named(b"x")
     await blocks.put_batch([(block, [b"x"])], compress=False)
-    home = blocks.home(block)
+    (before,) = blocks.single_files.io.copies(block)
     (tmp_path / "d").rename(tmp_path / "x")
     (tmp_path / "e").rename(tmp_path / "d")
     (tmp_path / "x").rename(tmp_path / "e")
     swapped = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
-    assert swapped.home(block).id == home.id and swapped.home(block).path != home.path
+    (after,) = swapped.single_files.io.copies(block)
+    assert after.directory.id == before.directory.id and after.path != before.path
     assert await swapped.get(block) == b"x"
 
 

@@ -199,17 +199,10 @@ async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path: Path) -> None
 
 async def test_a_block_goes_elsewhere_while_its_home_is_full(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
-    home = blocks.home(named(A))
+    home = blocks.context.io.directories[blocks.context.io.placement.primary_for(named(A))]
     home.reserve_bytes = 1 << 62
     block = await put(blocks, A)
     assert not find(tmp_path, block.hex()).is_relative_to(home.path)
-    assert await blocks.get(block) == A
-    (copy,) = await copies(blocks)
-    assert not await blocks.move_home(copy)
-    home.reserve_bytes = 0
-    assert await blocks.move_home(copy)
-    assert find(tmp_path, block.hex()).is_relative_to(home.path)
-    assert await blocks.move_home(copy) and blocks.counts.moved == 1
     assert await blocks.get(block) == A
 
 
@@ -234,13 +227,6 @@ async def test_new_capacities_leave_old_blocks_readable(tmp_path: Path) -> None:
         assert await blocks.get(block) == noise(seed, 100)
         await put(blocks, noise(seed, 100))
     assert len(files_of(tmp_path)) == 40
-    assert all([await blocks.move_home(copy) for copy in await copies(blocks)])
-    assert 20 < blocks.counts.moved < 40
-    await blocks.finish_rebalance()
-    assert all(blocks.home(c.name.block) is c.directory for c in await copies(blocks))
-    again = await open_blocks(tmp_path, state, directories={"d": 1, "e": 3})
-    for seed, block in enumerate(names):
-        assert await again.get(block) == noise(seed, 100)
 
 
 async def test_a_read_only_directory_is_read_and_emptied_by_nobody(tmp_path: Path) -> None:
@@ -291,18 +277,6 @@ async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     path.with_name(path.name + ".corrupted").write_bytes(b"rot")
     assert await blocks.check(aside) is FileCheckResult.HEALED
     assert files_of(tmp_path) == {block.hex(): A}
-
-
-async def test_a_rotten_file_is_not_moved(tmp_path: Path) -> None:
-    state = MemoryState()
-    blocks = await open_blocks(tmp_path, state)
-    block = await put(blocks, A)
-    blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 10**6})
-    find(tmp_path, block.hex()).write_bytes(b"rot")
-    (copy,) = await copies(blocks)
-    with pytest.raises(BlockCorrupt):
-        await blocks.move_home(copy)
-    assert files_of(tmp_path) == {block.hex() + ".corrupted": b"rot"}
 
 
 async def test_a_cancelled_put_keeps_its_lock_until_it_ended(tmp_path: Path) -> None:

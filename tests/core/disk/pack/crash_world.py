@@ -21,7 +21,7 @@ from garage_lite.core.errors import DataDirError, NodeError, StartupError
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Removal
 from tests.core.blocks_on_disk import named, noise
-from tests.core.pack_world import maintain, packed_blocks
+from tests.core.pack_world import maintain, move_packs, packed_blocks
 from tests.sim.harness.blocks import PADDING_BYTES, index_errors, locations, packs
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
@@ -213,9 +213,8 @@ async def rebalance(world):
     async with world.running():
         await world.put(*CONTENTS[:6])
     async with world.running(TWO) as store:
-        for copy in await world.copies():
-            await store.move_home(copy)
-        assert world.refused or store.counts.moved
+        with world._may_fail(OSError):
+            await move_packs(store, *sorted(store.directories, key=lambda each: each.path))
         await world.maintain()
 
 

@@ -20,6 +20,7 @@ from tests.core.disk.pack.crash_world import (
     check_kills,
     check_power_cuts,
 )
+from tests.core.pack_world import move_packs
 from tests.sim.harness.loop import run
 
 each_workload = pytest.mark.parametrize("workload", WORKLOADS, ids=lambda one: one.__name__)
@@ -75,7 +76,9 @@ def test_rebalance_keeps_a_block_whose_record_row_was_lost():
         async with world.running(TWO) as store:
             for copy in await world.copies():
                 await store.index.write([Removal(record_row(*copy.location[:2]))])
-                assert await store.move_home(copy)
+            source, target = sorted(store.directories, key=lambda each: each.path)
+            await move_packs(store, source, target)
+            assert {copy.directory for copy in await world.copies()} == {target}
             assert [await store.get(named(one)) for one in CONTENTS] == CONTENTS
 
     run(scenario())

@@ -227,20 +227,6 @@ async def test_an_older_snapshot_finds_the_blocks_that_were_moved_since(tmp_path
         assert len(await walk(store)) == 20
 
 
-async def test_blocks_move_to_a_new_directory(tmp_path):
-    contents = [noise(seed, 30_000) for seed in range(30)]
-    async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents)
-    async with packed_blocks(FILES, tmp_path, names=("data", "more")) as store:
-        assert all([await store.move_home(copy) for copy in await walk(store)])
-        await maintain(store)
-        copies = await walk(store)
-        assert len(copies) == 30 and 0 < store.counts.moved < 30
-        assert all(copy.directory is store.home(copy.name.block) for copy in copies)
-        assert on_disk(tmp_path) < 1.25 * 30 * 30_000
-        await assert_stored(store, contents)
-
-
 async def test_single_files_are_read_and_converted(tmp_path):
     contents = [noise(seed) for seed in range(10)] + [b"text" * 5000]
     marker = tmp_path / "data/garage-lite-marker"

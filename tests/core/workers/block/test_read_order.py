@@ -1,14 +1,13 @@
-"""Tests that the scrub and the rebalance read packs in order, and skip no block that moves."""
+"""Tests that the scrub reads packs in order, and skips no block that moves."""
 
 from __future__ import annotations
 
 import pytest
 
 from garage_lite.core.workers.block.packs import PackWorker
-from garage_lite.core.workers.block.rebalance import RebalanceWorker, walk
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from tests.core.blocks_on_disk import named
-from tests.core.workers.block.packed_node import CONTENTS, check, filled, finish, restarted
+from tests.core.workers.block.packed_node import CONTENTS, filled, finish, restarted
 from tests.sim.harness.blocks import sequential_share
 from tests.sim.harness.loop import run
 
@@ -37,23 +36,5 @@ def test_scrub(is_compacted: bool) -> None:
         await finish(scrub)
         assert node.store.files.counts.corrupted == 1
         assert is_compacted or sequential_share(node.disk) > 0.95
-
-    run(scenario())
-
-
-@pytest.mark.parametrize("is_compacted", [False, True])
-def test_emptying_a_data_directory(is_compacted: bool) -> None:
-    async def scenario() -> None:
-        node = await restarted(await filled(), {"/data": 1, "/new": 10**6})
-        worker = RebalanceWorker(node.store, node.variables)
-        node.disk.reads = []
-        await worker.work()
-        if is_compacted:
-            await move_all_blocks(node)
-        await finish(worker)
-        assert (worker.moved, worker.stayed) == (len(CONTENTS), 0)
-        assert {copy.directory.path async for copy in walk(node.store)} == {"/new"}
-        assert is_compacted or sequential_share(node.disk) > 0.95
-        await check(node, CONTENTS)
 
     run(scenario())

@@ -1,179 +1,140 @@
-"""Tests for block rebalancing and repair on a simulated node."""
+"""Tests of `repair rebalance` on simulated disks."""
 
 from __future__ import annotations
 
-import errno
+import asyncio
 import random
 
 import pytest
 
-from garage_lite.core.errors import DiskFull, StorageFailed
-from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker, walk
-from garage_lite.core.workers.block.resync import failed_entries
-from garage_lite.core.workers.runtime.runner import WorkerState
-from tests.core.blocks_on_disk import named, noise
-from tests.core.workers.block.block_node import Node
-from tests.sim.harness.files import SimFiles
+from garage_lite.core.workers.block.emptying.balance import plan_moves
+from garage_lite.core.workers.block.rebalance import RebalanceWorker
+from garage_lite.core.workers.runtime.runner import ENDED, WorkerState
+from tests.core.blocks_on_disk import named
+from tests.core.workers.block.emptying_node import CONTENTS, Box, eventually, files_in, filled
 from tests.sim.harness.loop import run
 
-pytestmark = pytest.mark.usefixtures("block_format")
-
-FILES = 30
-ONE = {"/one": 1}
-TWO = {"/one": 1, "/two": 2}
+NEW = {"/new": 1}
+GROWN = {"/old": 1, "/new": 2}
 
 
-async def filled_then_grown() -> Node:
-    node = await Node.open(directories=ONE)
-    for number in range(FILES):
-        await node.put(noise(number, 40), number)
-    await node.close()
-    return await Node.open(node.disk, TWO)
+def launch(box):
+    id = box.runner.add(RebalanceWorker(box.node.store, box.node.variables, box.jobs))
+    return lambda: next(each for each in box.runner.status() if each.id == id)
 
 
-async def finish(worker: RebalanceWorker | BlockRepairWorker) -> None:
-    while (await worker.work()).state is not WorkerState.DONE:
-        pass
+async def ended(status):
+    await eventually(lambda: status().state in ENDED, status)
+    return status()
 
 
-async def away_from_home(node: Node) -> int:
-    files = node.store.files
-    return len(
-        [copy async for copy in walk(node.store) if files.home(copy.name.block) != copy.directory]
-    )
+def pack_counts(box):
+    return [len(files_in(box.sim, f"{path}/packs")) for path in GROWN]
 
 
-@pytest.mark.tier("medium")
-def test_every_block_comes_home() -> None:
-    async def scenario() -> None:
-        node = await filled_then_grown()
-        away = await away_from_home(node)
-        assert away > FILES / 3
-        worker = RebalanceWorker(node.store, node.variables)
-        await finish(worker)
-        assert (worker.moved, worker.stayed) == (away, 0)
-        assert await away_from_home(node) == 0
-        for number in range(FILES):
-            assert await node.store.files.get(named(noise(number, 40))) == noise(number, 40)
-        await node.close()
-        again = await Node.open(node.disk, TWO)
-        assert await away_from_home(again) == 0
-        assert "0 not moved" in worker.progress().freeform[0]
+def test_the_plan_comes_within_one_pack_of_each_share():
+    packs = {"a": {bytes([n]): 10 for n in range(100)}, "b": {b"xx": 35}, "c": {}}
+    sizes = {name: sum(each.values()) for name, each in packs.items()}
+    for pack, source, target in plan_moves(packs, {"a": 1, "b": 1, "c": 3}):
+        sizes[source] -= packs[source][pack]
+        sizes[target] += packs[source][pack]
+    assert sizes == pytest.approx({"a": 207, "b": 207, "c": 621}, abs=10)
+    assert not list(plan_moves({"a": {b"x": 10}, "b": {}}, {"a": 1, "b": 1}))
+
+
+def test_whole_packs_move_and_a_second_run_moves_nothing():
+    async def scenario():
+        box = await Box.open(await filled(), GROWN)
+        places = [box.files.index.location(named(content)) for content in CONTENTS]
+        for counts in ("8 blocks moved, 0 not moved", "0 blocks moved, 0 not moved"):
+            status = await ended(launch(box))
+            assert (status.state, status.progress.freeform) == (WorkerState.DONE, [counts])
+            assert pack_counts(box) == [1, 2] and box.files.packs.io.pins.packs() == []
+        assert [box.files.index.location(named(content)) for content in CONTENTS] == places
+        await box.check()
 
     run(scenario())
 
 
-def test_what_cannot_move_stays_and_is_found() -> None:
-    async def scenario() -> None:
-        node = await filled_then_grown()
-        away = await away_from_home(node)
-        node.disk.fail_if(
-            lambda call, path: errno.EIO if call == "write" and path.startswith("/two") else 0
-        )
-        worker = RebalanceWorker(node.store, node.variables)
-        await finish(worker)
-        node.disk.fail_if(None)
-        assert (worker.moved, worker.stayed) == (0, away)
-        for number in range(FILES):
-            assert await node.store.files.get(named(noise(number, 40))) == noise(number, 40)
+def test_the_old_files_stay_while_another_program_may_be_copying_them():
+    async def scenario():
+        box = await Box.open(await filled(), GROWN)
+        with box.node.store.leases.hold_all_blocks():
+            assert (await ended(launch(box))).state is WorkerState.DONE
+            assert pack_counts(box) == [3, 2]
+        await eventually(lambda: pack_counts(box) == [1, 2])
+        await box.check()
 
     run(scenario())
 
 
-def test_a_walk_that_breaks_off_settles_nothing() -> None:
-    async def scenario() -> None:
-        node = await filled_then_grown()
-        node.disk.fail_nth(4, errno.EIO, only="names")
-        worker = RebalanceWorker(node.store, node.variables)
-        with pytest.raises(StorageFailed):
-            await finish(worker)
-        node.disk.fail_if(None)
-        await finish(worker)
-        assert worker.stayed
+@pytest.mark.parametrize("fault", ["is_full", "is_dead", "is_gone", "bad sectors", "single files"])
+def test_it_fails_if_something_cannot_move(fault):
+    async def scenario():
+        box = await Box.open(await filled(packs=fault != "single files"), GROWN)
+        if fault == "bad sectors":
+            for content in CONTENTS[::4]:
+                box.spoil(content)
+        elif fault != "single files":
+            setattr(box.new, fault, True)
+        status = await ended(launch(box))
+        assert status.state is WorkerState.FAILED and status.last_error
+        assert pack_counts(box)[1] == 0
+        await box.check(CONTENTS[1::4])
 
     run(scenario())
 
 
-@pytest.mark.tier("slow")
-def test_a_power_cut_while_moving_loses_nothing() -> None:
-    async def before() -> tuple[SimFiles, int]:
-        node = await filled_then_grown()
-        start = len(node.disk.journal)
-        await finish(RebalanceWorker(node.store, node.variables))
-        return node.disk, start
+@pytest.mark.parametrize("packs", [True, False])
+def test_a_read_only_directory_can_be_removed_once_it_is_done(packs):
+    async def scenario():
+        box = await Box.open(await filled(packs=packs), NEW, read_only=["/old"])
+        before = files_in(box.sim, "/old")
+        for _ in range(2):
+            assert (await ended(launch(box))).state is WorkerState.DONE
+        assert files_in(box.sim, "/old") == before
+        await (await Box.open(await box.close(), NEW)).check()
 
-    async def after(disk: SimFiles) -> None:
-        node = await Node.open(disk, TWO)
-        for number in range(FILES):
-            assert await node.store.files.get(named(noise(number, 40))) == noise(number, 40)
-        await finish(RebalanceWorker(node.store, node.variables))
-        assert await away_from_home(node) == 0
-        assert len([copy async for copy in walk(node.store)]) == FILES
-        await node.close()
+    run(scenario())
 
-    disk, start = run(before(), 1)
+
+@pytest.mark.parametrize("end", ["no room", "lost", "canceled"])
+def test_it_is_not_done_unless_the_read_only_directory_was_saved(end):
+    async def scenario():
+        box = await Box.open(await filled(), NEW, read_only=["/old"])
+        box.spoil(CONTENTS[0])
+        box.are_peers_up, box.new.is_full = False, end == "no room"
+        status = launch(box)
+        await asyncio.sleep(5)
+        if end != "no room":
+            assert status().state not in ENDED and "not connected" in status().last_error
+            box.are_peers_up = end == "lost"
+        if end == "canceled":
+            await box.jobs.cancel(box.directory("/old"))
+        assert (await ended(status)).state is WorkerState.FAILED
+        assert {"no room": "MB free", "lost": "1 lost file"}.get(end, end) in status().last_error
+
+    run(scenario())
+
+
+@pytest.mark.tier("simulated-disks")
+def test_a_power_cut_while_moving_loses_nothing():
+    async def before():
+        box = await Box.open(await filled(), GROWN)
+        start = len(box.sim.journal)
+        await ended(launch(box))
+        return await box.close(), start
+
+    async def after(sim):
+        box = await Box.open(sim, GROWN)
+        await box.check()
+        await asyncio.sleep(1)
+        assert (await ended(launch(box))).state is WorkerState.DONE
+        await eventually(lambda: pack_counts(box) == [1, 2])
+        await box.check()
+        await box.close()
+
+    sim, start = run(before(), 1)
     chance = random.Random(5)
-    for point in range(start, len(disk.journal), 23):
-        run(after(disk.crash(chance, chance.choice([0.0, 0.5, 1.0]), point)), point)
-
-
-def test_repair_looks_at_all_that_is_referenced_or_there() -> None:
-    async def scenario() -> None:
-        node = await Node.open()
-        kept = await node.put(b"kept", 1)
-        await node.refer(kept, 2)
-        lost = await node.put(b"lost", 3)
-        node.peer[lost] = b"lost"
-        await node.store.files.delete(lost)
-        orphan = await node.orphan(b"orphan")
-        worker = BlockRepairWorker(node.store)
-        await finish(worker)
-        assert worker.queued == 3
-        assert worker.progress().freeform == ["3 blocks queued"]
-        await node.settle()
-        files = node.store.files
-        assert files.has(kept) and files.has(lost) and not files.has(orphan)
-        assert node.entries() == 0
-
-    run(scenario())
-
-
-def test_repair_leaves_what_waits_and_tries_again_what_failed() -> None:
-    async def scenario() -> None:
-        node = await Node.open()
-        dying = await node.put(b"dying", 1)
-        await node.forget(dying, 1)
-        missing = named(b"missing")
-        await node.refer(missing, 2)
-        await node.store.queue_resync(missing)
-        await node.drain()
-        assert len(await failed_entries(node.store)) == 1
-        node.peer[missing] = b"missing"
-        worker = BlockRepairWorker(node.store)
-        await finish(worker)
-        assert worker.queued == 1
-        await node.drain()
-        assert node.store.files.has(missing) and node.store.files.has(dying)
-        await node.settle()
-        assert not node.store.files.has(dying)
-
-    run(scenario())
-
-
-def test_a_repair_that_could_not_write_leaves_nothing_out() -> None:
-    async def scenario() -> None:
-        node = await Node.open()
-        for number in range(FILES):
-            await node.put(noise(number, 40), number)
-        worker = BlockRepairWorker(node.store)
-
-        async def full(*_: object) -> None:
-            raise DiskFull
-
-        with pytest.MonkeyPatch.context() as patching, pytest.raises(DiskFull):
-            patching.setattr(node.replica, "apply", full)
-            await worker.work()
-        await finish(worker)
-        assert worker.queued == FILES
-
-    run(scenario())
+    for point in range(start, len(sim.journal) + 1):
+        run(after(sim.crash(chance, chance.choice([0.0, 0.5, 1.0]), point)), point)

@@ -12,6 +12,7 @@ import { Notice } from "./status.js";
 
 function topic({ kind, detail }) {
   if (kind === "data_recovered" && detail?.backup) return "data_healed";
+  if (kind === "disk_emptied") return `disk_emptied_${detail?.outcome}`;
   if (detail?.isBack !== undefined) return detail.isBack ? "node_back" : "node_removed";
   if (detail?.isRetired) return "disk_retired";
   if (kind === "disk_failed" && ["missing", "not_responding"].includes(detail?.state)) return `disk_${detail.state}`;

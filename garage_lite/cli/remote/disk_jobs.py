@@ -1,0 +1,114 @@
+"""The commands `disk remove`, `disk cancel` and `disk status`."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.text.plurals import format_count
+from garage_lite.units import format_size
+
+DiskJob = dict[str, Any]
+
+_REMEDIES: Final = {
+    "metadata": "the metadata in {}. Stop the node, move that directory and change metadata_dir",
+    "data": "the data directory {}. Remove that too",
+    "backup": "the backup in {}. Choose another destination",
+}
+
+
+async def remove(context: Context, api: Api) -> int:
+    """The exit code is 1 if the job did not finish, or if files are lost."""
+    values = context.values
+    if values["gone"] and not values["yes"]:
+        raise CommandFailed(
+            "This gives up all data that is still on the disk. Files that no other node or backup "
+            "has are lost. Nothing was changed. Add --yes to go on."
+        )
+    body = {"disk": values["disk"], "target": values["to"], "gone": values["gone"]}
+    job = await api.on_node("RemoveDisk", body, node=values["node"])
+    if values["no_wait"] and _is_running(job):
+        print(f"Emptying {printable(job['path'])}. `garage-lite disk status` shows the progress.")
+        return 0
+    return await follow_job(api, job, values["node"])
+
+
+async def follow_job(api: Api, job: DiskJob, node: str | None) -> int:
+    """Wait for the end of a job, print its outcome and return the exit code."""
+
+    async def refresh(last: DiskJob) -> DiskJob:
+        jobs = (await api.on_node("GetDiskJobs", node=node))["jobs"]
+        if (found := next((each for each in jobs if each["disk"] == last["disk"]), None)) is None:
+            raise CommandFailed("The node no longer knows the job")
+        return dict(found)
+
+    job = await follow(
+        job,
+        _is_running,
+        refresh,
+        _progress,
+        logged=True,
+        interrupted="The job continues on the node. `garage-lite disk cancel` stops it.",
+        unreachable="{}. The job continues when the node runs. See `garage-lite disk status`.",
+    )
+    print_job(job)
+    return int(job["state"] != "finished" or bool(job["lostFileCount"]))
+
+
+async def cancel(context: Context, api: Api) -> int:
+    body = {"disk": context.values["disk"]}
+    await api.on_node("CancelDiskJob", body, node=context.values["node"])
+    print("The disk is used again. What has been copied stays on the other disks.")
+    return 0
+
+
+async def status(context: Context, api: Api) -> int:
+    jobs = (await api.on_node("GetDiskJobs", node=context.values["node"]))["jobs"]
+    for job in jobs:
+        print_job(job)
+    if not jobs:
+        print("No disk is being emptied.")
+    return 0
+
+
+def _is_running(job: DiskJob) -> bool:
+    return job["state"] in ("running", "waiting")
+
+
+def _progress(job: DiskJob) -> str:
+    text = f"{format_size(job['bytesDone'])} of {format_size(job['bytesTotal'])} copied"
+    if job["phase"] == "retrying":
+        text += ", reading bad areas again"
+    elif job["phase"] == "healing":
+        text = f"{job['healedBlocks']} of {job['unreadableBlocks']} unreadable blocks replaced"
+    return f"{text}. Waiting: {job['error']}" if job["error"] else text
+
+
+def print_job(job: DiskJob) -> None:
+    for line in _outcome(job):
+        print(printable(line))
+
+
+def _outcome(job: DiskJob) -> list[str]:
+    path = job["path"]
+    if _is_running(job):
+        return [f"Emptying {path}: {_progress(job)}"]
+    if job["state"] == "canceled":
+        return [f"Emptying {path} was canceled."]
+    if job["state"] != "finished":
+        return [f"Emptying {path} failed: {job['error']}"]
+    lines = [f"The node no longer uses {path}. It copied {format_size(job['bytesDone'])}."]
+    if job["unreadableBlocks"]:
+        count = format_count(job["unreadableBlocks"], "block")
+        lines.append(f"{count} could not be read. Replaced from elsewhere: {job['healedBlocks']}.")
+    if job["lostFileCount"]:
+        lines.append(f"Lost files (at least {job['lostFileCount']}); see `garage-lite loss list`:")
+        lines += [f"  {name}" for name in job["lostFiles"]]
+    for each in job["stillUsed"]:
+        remedy = _REMEDIES[each["role"]].format(each["path"])
+        lines.append(f"Do not unplug the disk yet: it also holds {remedy}.")
+    if job["canUnplug"] and not job["gone"]:
+        lines.append("The disk can be unplugged. Its old data is still on it.")
+    return lines

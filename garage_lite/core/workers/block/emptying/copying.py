@@ -1,0 +1,333 @@
+"""Copies what a data directory holds to the others: its packs, its single files, and last of all
+its bad areas. The directory is only read."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final
+
+from garage_lite.core.block.format import LEAVES, StoredBlock
+from garage_lite.core.block.pack_format import STORED_BYTES_MAX, PackRecord, pack_path
+from garage_lite.core.block.resync import lost_rows, resync_rows
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.monitor import DISK_ERRNOS
+from garage_lite.core.disk.pack.blocking_io import list_packs
+from garage_lite.core.disk.pack.index import set_location
+from garage_lite.core.disk.pack.move import READ_BYTES, RETRIES, PackCopy, PackMover
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.disk.pack.writes import PackWrite
+from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, Unavailable
+from garage_lite.core.health.disks import TAKES_WRITES, DiskState
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
+
+log = logging.getLogger(__name__)
+
+SEAL_POLL_SECONDS: Final = 0.1
+STEP_FILES_MAX: Final = 64
+_SAMPLE_FILES: Final = 256
+"""Hashes are spread evenly, so the size of all single files is estimated from this many."""
+
+
+def pack_sizes(blocks: PackedBlocks, directory: BlockDirectory) -> dict[bytes, int]:
+    """Return the space that each pack file of a directory takes, even a stale one. Blocks."""
+    files, sizes = blocks.packs.io.files, {}
+    for pack in list_packs(files, directory.path):
+        path = pack_path(directory.path, pack)
+        try:
+            sizes[pack] = min(files.allocated_bytes(path), allocated_bytes(files.file_size(path)))
+        except FileNotFoundError:
+            continue
+        except OSError as error:
+            if error.errno not in DISK_ERRNOS:
+                raise
+            sizes[pack] = 0
+    directory.check_mounted()
+    return sizes
+
+
+def single_file_bytes(blocks: PackedBlocks, directory: BlockDirectory) -> int:
+    """Estimate the size of a directory's single files. Blocks."""
+    leaf = count = size = 0
+    while blocks.has_single_files and count < _SAMPLE_FILES:
+        try:
+            if (found := blocks.single_files.io.next_leaf(directory, leaf)) is None:
+                return size
+            leaf, count = found[0] + 1, count + len(found[1])
+            size += sum(blocks.packs.io.files.file_size(copy.path) for copy in found[1])
+        except UnreadableFolder as error:
+            leaf, count = error.leaf + 1, count + 1
+        except OSError:
+            count += 1  # Copying finds out what is wrong.
+    return size * LEAVES // max(leaf, 1)
+
+
+def takes_data(directory: BlockDirectory) -> bool:
+    return directory.writable and directory.disk.state in TAKES_WRITES
+
+
+def room_of(directory: BlockDirectory) -> int:
+    """Return the bytes that a directory could take when its disk was last examined."""
+    return max(directory.disk.space.free - directory.reserve_bytes, 0)
+
+
+async def seal_open_packs(blocks: PackedBlocks, directory: BlockDirectory) -> None:
+    """Seal the packs that are open in a directory now, once the writes to them are indexed."""
+    appender, open_packs = blocks.packs.appender, blocks.packs.appender.open_packs
+    queued = appender.submit(directory, lambda: None, sync=False)  # they may open another pack
+    await blocks.context.jobs_of(directory).wait(queued, "a pack was not closed")
+    packs = [pack for pack in list(open_packs.values()) if pack.directory is directory]
+    await blocks.compaction.retire(packs)
+    while any(pack.id in open_packs for pack in packs):
+        await asyncio.sleep(SEAL_POLL_SECONDS)
+        await blocks.compaction.update_open_packs()
+
+
+async def quarantine(store: BlockStore, records: Sequence[PackRecord]) -> int:
+    """Quarantine records, and queue the blocks that are needed. Return the number of those."""
+    index, needed = store.files.index, []
+
+    def changes() -> list[Change]:
+        found: list[Change] = []
+        for block, at in records:
+            current = index.latest_location(block)
+            if current is not None and current[:2] == at[:2]:
+                found.append(set_location(PackRecord(block, at._replace(quarantined=True))))
+                if (state := store.local_state(block)).owner and state.live:
+                    needed.append(block)
+                    rows = resync_rows(block, store.clock.now_us()) + lost_rows(block)
+                    found += [Update(*row) for row in rows]
+        return found
+
+    await index.update(changes)
+    return len(needed)
+
+
+class DirectoryCopy:
+    """Call `run` until it returns, and then `close`. It continues where it was after an error."""
+
+    def __init__(
+        self,
+        store: BlockStore,
+        source: BlockDirectory,
+        record: EmptyingRecord,
+        save: Callable[[], Awaitable[None]],
+        on_progress: Callable[[], None],
+    ) -> None:
+        self.phase = Phase.COPYING
+        self.target: BlockDirectory | None = None
+        """The directory that is being filled."""
+        self._store, self._blocks, self._source = store, store.files, source
+        self._record, self._save, self._on_progress = record, save, on_progress
+        self._mover = PackMover(store.files)
+        self._sizes: dict[bytes, int] = {}
+        self._failures: Counter[bytes] = Counter()
+        """How often the copy of a pack broke off. A bad area can make a USB disk drop off."""
+        self._file_passes_left = RETRIES if store.files.has_single_files else 0
+        self._file_bytes = 0
+
+    def close(self) -> None:
+        self._mover.close()
+
+    @property
+    def partial_bytes(self) -> int:
+        """The progress within the packs that are not committed yet."""
+        copies = self._mover.copies.values()
+        return sum(min(copy.reached, self._sizes.get(copy.pack, 0)) for copy in copies)
+
+    async def run(self) -> None:
+        """Return once nothing that is in use is left in the directory. Raises NodeError."""
+        while (packs := await self._packs_left()) or self._file_passes_left:
+            self.phase = Phase.COPYING
+            for pack in packs:
+                if pack not in self._mover.copies and not self._failures[pack]:
+                    await self._move(pack, retry=False)
+            if self._file_passes_left == RETRIES:
+                await self._copy_files()
+            self.phase = Phase.RETRYING
+            for pack in sorted(packs, key=self._failures.__getitem__):
+                if not self._blocks.packs.io.is_stale(pack, self._source):
+                    await self._move(pack, retry=True)
+            while self._file_passes_left:
+                await self._copy_files()
+        self._blocks.single_files.io.abandoned.add(self._source)
+
+    # --- packs
+
+    async def _packs_left(self) -> list[bytes]:
+        blocks, source, io = self._blocks, self._source, self._blocks.packs.io
+        if blocks.is_indexing:
+            raise Unavailable(coded("disk.job.indexing", "The node is still indexing its data."))
+        await seal_open_packs(blocks, source)
+        self._sizes = await self._mover.on_source(source, partial(pack_sizes, blocks, source))
+        await self._add_unlisted_packs()
+        if self._file_passes_left == RETRIES:
+            measure = partial(single_file_bytes, blocks, source)
+            self._file_bytes = await self._mover.on_source(source, measure)
+        packs = sorted(pack for pack in self._sizes if not io.is_stale(pack, source))
+        for pack in self._mover.copies.keys() - self._sizes.keys():
+            self._mover.discard(self._mover.copies[pack])
+        total = self._record.total_bytes = sum(self._sizes.values()) + self._file_bytes
+        left = self._file_bytes if self._file_passes_left == RETRIES else 0
+        self._record.done_bytes = total - left - sum(self._sizes[pack] for pack in packs)
+        return packs
+
+    async def _move(self, pack: bytes, *, retry: bool) -> None:
+        """Copy a pack. Without `retry`, a copy with bad areas is kept for later."""
+        mover = self._mover
+        copy = mover.copies.get(pack)
+        target = copy.target if copy else await self._choose_target(self._sizes[pack])
+        try:
+            copy = copy or await mover.copy(pack, self._source, target)
+            self._on_progress()
+            if retry or not copy.bad:
+                await mover.retry(copy)
+                await self._commit(copy)
+        except NodeError:
+            self._failures[pack] += 1
+            raise
+
+    async def _commit(self, copy: PackCopy) -> None:
+        record, count = self._record, 0
+        for records in self._mover.damaged(copy):
+            if not record.needs_healing:
+                record.needs_healing = True
+                await self._save()
+            count += await quarantine(self._store, records)
+        await self._mover.commit(copy)
+        record.done_bytes += self._sizes[copy.pack]
+        if count:
+            log.warning("%d blocks of the pack %s can't be read.", count, copy.pack.hex())
+            record.unreadable_blocks += count
+            await self._save()
+
+    async def _add_unlisted_packs(self) -> None:
+        """A damaged file system may leave a pack out of a listing without an error."""
+        blocks, source, io = self._blocks, self._source, self._blocks.packs.io
+        for pack in sorted(blocks.pack_sizes().keys() - self._sizes.keys()):
+            if io.known_directory(pack) is source and any(blocks.index.records(pack)):
+                if (size := await self._mover.on_source(source, partial(io.size, pack))) is None:
+                    self._record.needs_healing = self._record.needs_search = True
+                else:
+                    self._sizes[pack] = size
+
+    async def _choose_target(self, size: int) -> BlockDirectory:
+        """Return the preferred directory until it is full, and else fill one after the other."""
+        others = [
+            each for each in self._blocks.directories if not (each.read_only or each.is_leaving)
+        ]
+        preferred = next((each for each in others if each.disk.id == self._record.target), None)
+        for each in filter(None, (preferred, self.target)):
+            await each.disk.examine()
+            if each in others and takes_data(each) and room_of(each) > size:
+                self.target = each
+                return each
+            if each is preferred and each.disk.state not in {*TAKES_WRITES, DiskState.FULL}:
+                text = "The new disk, {path}, can't be written to."
+                raise Unavailable(coded("disk.job.target_failed", text, path=each.path))
+        await asyncio.gather(*(each.disk.examine() for each in others))
+        usable = [each for each in others if takes_data(each) and room_of(each) > size]
+        if not usable:
+            text = "No other data disk has room and can be written to. Free some space or add one."
+            raise DiskFull(coded("disk.job.no_target", text))
+        self.target = max(usable, key=lambda d: (d.disk.state is DiskState.WORKING, room_of(d)))
+        return self.target
+
+    # --- single files
+
+    async def _copy_files(self) -> None:
+        """Make one pass over the files. Those that fail in every pass are left to the search."""
+        failed, size = 0, 0
+        batch: list[tuple[BlockHash, StoredBlock]] = []
+        async for copy in self._files():
+            if not self._record.needs_search:
+                self._record.needs_healing = self._record.needs_search = True
+                await self._save()
+            if copy is None:
+                failed += 1
+                continue
+            if not await self._is_wanted(copy.name.block):
+                continue
+            stored = await self._mover.on_source(self._source, partial(self._read, copy))
+            if stored is None:
+                failed += 1
+                continue
+            batch.append((copy.name.block, stored))
+            if (size := size + stored.size) >= READ_BYTES or len(batch) >= STEP_FILES_MAX:
+                await self._store_files(batch, size)
+                batch, size = [], 0
+        if batch:
+            await self._store_files(batch, size)
+        # While files are written, one may have arrived just after the first pass had gone by.
+        is_first = self._file_passes_left == RETRIES and not self._blocks.writes_packs
+        self._file_passes_left = self._file_passes_left - 1 if failed or is_first else 0
+
+    async def _files(self) -> AsyncIterator[BlockCopy | None]:
+        """Yield the files of the directory, and None for each folder that can't be listed."""
+        source, leaf = self._source, 0
+        while True:
+            try:
+                listing = partial(self._blocks.single_files.io.next_leaf, source, leaf)
+                found = await self._mover.on_source(source, listing)
+            except UnreadableFolder as error:
+                if not await self._mover.on_source(source, partial(self._mover.answers, source)):
+                    raise
+                leaf = error.leaf + 1
+                yield None
+                continue
+            if found is None:
+                await self._mover.on_source(source, source.check_mounted)
+                return
+            leaf = found[0] + 1
+            for copy in found[1]:
+                yield copy
+
+    async def _is_wanted(self, block: BlockHash) -> bool:
+        """Return whether a block may be needed, and has no copy in another directory."""
+        blocks, source = self._blocks, self._source
+        at = blocks.index.location(block)
+        is_packed = at is not None and not at.quarantined and block not in blocks.context.unreadable
+        if at and is_packed and blocks.packs.io.known_directory(at.pack) not in (None, source):
+            return False
+        state = self._store.local_state(block)
+        if state.complete and not (state.live or state.leased or self._store.entry(block)):
+            return False
+        if blocks.writes_packs:
+            return True
+        copies = await blocks.context.read(partial(blocks.single_files.io.copies, block))
+        return all(copy.directory.is_leaving for copy in copies)
+
+    def _read(self, copy: BlockCopy) -> StoredBlock | None:
+        """Return None for a file that is unreadable, corrupt or no longer there. Blocks."""
+        try:
+            data = self._mover.read(self._source, copy.path, 0, STORED_BYTES_MAX)
+            stored = StoredBlock(copy.name.compressed, [data or b""])
+            self._blocks.context.io.verify(copy.name.block, stored)
+        except (BlockCorrupt, FileNotFoundError):
+            return None
+        return stored
+
+    async def _store_files(self, batch: Sequence[tuple[BlockHash, StoredBlock]], size: int) -> None:
+        blocks, record = self._blocks, self._record
+        target = await self._choose_target(size + len(batch) * PAGE_BYTES)
+        if blocks.writes_packs:
+            with PackWrite(blocks.packs) as write:
+                await write.copy(target, batch)
+                await blocks.index.write(write.rows())
+        else:
+            await blocks.file_writer.copy(target, batch)
+        discount = partial(blocks.single_files.io.discount, self._source)
+        await self._mover.on_source(
+            self._source, lambda: [discount(b, one.size) for b, one in batch]
+        )
+        record.done_bytes = min(record.done_bytes + size, record.total_bytes)
+        self._on_progress()

@@ -1,0 +1,132 @@
+"""Waits until the blocks that could not be copied are replaced, or are known to be lost.
+
+The resync workers and the backup service do the replacing. This module only hurries them, and
+watches the blocks that are marked as lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from garage_lite.core.block.pack_format import PackRecord
+from garage_lite.core.block.resync import Row, lost_key, lost_rows, resync_rows
+from garage_lite.core.errors import StorageFailed
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.model.rowkeys import after_prefix, block_of
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.block.emptying.record import LOST_FILES_MAX, EmptyingRecord
+from garage_lite.core.workers.block.presence import BATCH_BLOCKS, is_missing
+from garage_lite.core.workers.block.resync import LISTED_MAX, ResyncQueue
+
+POLL_SECONDS: Final = 0.5
+REST_FACTOR: Final = 10
+"""A lost disk leaves millions of marks, so each look is followed by a rest this much longer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Healers:
+    """What can replace a block."""
+
+    queue: ResyncQueue
+    are_peers_up: Callable[[], bool]
+    backup_may_heal: Callable[[], bool]
+    """Returns whether a backup has yet to be searched for the blocks that no node has."""
+    names_of: Callable[[frozenset[BlockHash]], Awaitable[Sequence[str] | None]]
+    """Returns the objects that need some blocks."""
+
+
+async def heal(
+    healers: Healers, record: EmptyingRecord, report: Callable[[str | None], None]
+) -> None:
+    """Return once no missing block can still be replaced, with the outcome in `record`.
+
+    `report` is told what is in the way, or None. Raises NodeError.
+    """
+    queue, store = healers.queue, healers.queue.store
+    if record.needs_search:
+        found = await _queue_now(queue, store.referenced())
+        record.unreadable_blocks = max(record.unreadable_blocks, found)
+    were_up: bool | None = None
+    while True:
+        are_up, begun_us = healers.are_peers_up(), store.clock.monotonic_us()
+        if were_up is None or (are_up and not were_up):
+            await _queue_now(queue, _marked(queue))  # the next attempt may be an hour away
+        were_up = are_up
+        missing, undecided, sample = await _survey(queue)
+        record.healed_blocks = max(record.unreadable_blocks - missing, 0)
+        if missing and not (are_up and healers.are_peers_up()):
+            text = "{n} unreadable blocks may be on a node that is not connected."
+            report(coded("disk.job.peer_down", text, n=missing))
+        elif undecided:
+            report(None)
+        elif missing and healers.backup_may_heal():
+            text = "{n} unreadable blocks may be in a backup that has not been searched yet."
+            report(coded("disk.job.backup_pending", text, n=missing))
+        else:
+            break
+        took_s = (store.clock.monotonic_us() - begun_us) / 1e6
+        await asyncio.sleep(max(POLL_SECONDS, REST_FACTOR * took_s))
+    names = (await healers.names_of(sample) or ()) if sample else ()
+    record.lost_blocks, record.lost_file_count = missing, len(names)
+    record.lost_files = list(names[:LOST_FILES_MAX])
+
+
+async def _marked(queue: ResyncQueue) -> AsyncIterator[BlockHash]:
+    start = lost_key(BlockHash(b""))
+    for keys, _ in queue.store.tables.durable().scan(start, after_prefix(start)):
+        for number, key in enumerate(keys):
+            if not number % BATCH_BLOCKS:
+                await asyncio.sleep(0)
+            yield block_of(key)
+
+
+async def _survey(queue: ResyncQueue) -> tuple[int, int, frozenset[BlockHash]]:
+    """Return the number of missing blocks, how many of them the peers have not denied yet, and up
+    to LISTED_MAX of them."""
+    missing = undecided = 0
+    sample: set[BlockHash] = set()
+    async for block in _marked(queue):
+        if is_missing(queue.store, block):
+            entry = queue.store.entry(block)
+            is_denied = block in queue.not_found or len(queue.not_found) >= LISTED_MAX
+            missing += 1
+            undecided += entry is not None and not (entry.errors and is_denied)
+            if len(sample) < LISTED_MAX:
+                sample.add(block)
+    return missing, undecided, frozenset(sample)
+
+
+async def _queue_now(queue: ResyncQueue, blocks: AsyncIterator[BlockHash]) -> int:
+    """Mark those of the blocks that are missing, and have them fetched now. Return their number."""
+    count = 0
+    batch: list[BlockHash] = []
+    async for block in blocks:
+        batch.append(block)
+        if len(batch) == BATCH_BLOCKS:
+            count += await _queue_batch(queue, batch)
+            batch = []
+    return count + await _queue_batch(queue, batch)
+
+
+async def _queue_batch(queue: ResyncQueue, blocks: Sequence[BlockHash]) -> int:
+    store, files = queue.store, queue.store.files
+    rows: list[Row] = []
+    count = 0
+    for block in await files.absent(blocks):
+        if (at := files.index.location(block)) is not None and at.quarantined:
+            try:  # A later attempt may have copied it after all.
+                await files.check(files.packs.io.copy_of(PackRecord(block, at)))
+            except StorageFailed:
+                if block not in files.context.unreadable:
+                    raise
+        if is_missing(store, block):
+            rows += resync_rows(block, store.clock.now_us()) + lost_rows(block)
+            count += 1
+    if rows:
+        await store.write(rows)
+        queue.queued(count)
+        queue.notify()
+    return count

@@ -1,0 +1,117 @@
+"""One job that empties a data directory: it copies, waits for healing, and gives up the disk.
+
+An error of a disk does not end the job. It says what is in its way, and tries again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from typing import Final
+
+from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.pack.stale import use_stale_packs
+from garage_lite.core.errors import NodeError
+from garage_lite.core.health.disks import Cause, DiskEvent, DiskState
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.block.emptying.copying import DirectoryCopy
+from garage_lite.core.workers.block.emptying.healing import Healers, heal
+from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
+
+log = logging.getLogger(__name__)
+
+RETRY_SECONDS: Final = 5.0
+
+
+class Emptying:
+    def __init__(
+        self,
+        healers: Healers,
+        source: BlockDirectory,
+        record: EmptyingRecord,
+        save: Callable[[], Awaitable[None]],
+    ) -> None:
+        self.source, self.record = source, record
+        self._healers, self._save = healers, save
+        self._store, self._blocks = healers.queue.store, healers.queue.store.files
+        self._copy: DirectoryCopy | None = None
+        self._is_copied = record.is_gone or source.disk.state is DiskState.EMPTIED
+        self._obstacle: str | None = None
+
+    @property
+    def phase(self) -> Phase:
+        if self._is_copied:
+            return Phase.HEALING
+        return self._copy.phase if self._copy else Phase.COPYING
+
+    @property
+    def done_bytes(self) -> int:
+        return self.record.done_bytes + (self._copy.partial_bytes if self._copy else 0)
+
+    @property
+    def obstacle(self) -> str | None:
+        """Why the job is waiting, or None if it is not."""
+        if not self._is_copied:
+            for each in filter(None, (self.source, self._copy.target if self._copy else None)):
+                if each.disk.state is DiskState.NOT_RESPONDING:
+                    return each.disk.not_responding().message
+            if self.source.disk.state is DiskState.MISSING:
+                text = "The disk of {path} is missing. Connect it, or confirm that it is gone."
+                return coded("disk.job.missing", text, path=self.source.path)
+        return self._obstacle
+
+    def _report(self, obstacle: str | None) -> None:
+        if obstacle is not None and self._obstacle is None:
+            log.warning("Emptying %s has to wait: %s", self.source.path, obstacle)
+        self._obstacle = obstacle
+
+    def _note_progress(self) -> None:
+        self._report(None)
+        if self.record.needs_healing:
+            self._healers.queue.notify()
+
+    async def run(self) -> None:
+        copy = DirectoryCopy(self._store, self.source, self.record, self._save, self._note_progress)
+        with closing(copy):
+            self._copy = copy
+            while True:
+                try:
+                    return await self._advance(copy)
+                except NodeError as error:
+                    self._report(error.message)
+                await asyncio.sleep(RETRY_SECONDS)
+
+    async def _advance(self, copy: DirectoryCopy) -> None:
+        record, disk, disks = self.record, self.source.disk, self._blocks.disks
+        if not self._is_copied:
+            if Cause.EMPTYING not in disk.health.causes:
+                disk.note(DiskEvent.EMPTYING_STARTED)
+            await disks.save()
+            await copy.run()
+            self._is_copied, record.done_bytes = True, record.total_bytes
+            self._report(None)
+        if record.is_gone:  # Until then, its blocks are only out of reach.
+            await self._give_up_disk()
+        if record.needs_healing:
+            await heal(self._healers, record, self._report)
+        await self._give_up_disk()
+
+    async def _give_up_disk(self) -> None:
+        blocks, disk = self._blocks, self.source.disk
+        if disk.state is not DiskState.EMPTIED:
+            await blocks.disks.examine()
+            is_known = disk.space.device is not None and not self.record.is_gone
+            self.record.neighbors = [
+                other.id
+                for other in blocks.disks
+                if is_known and other is not disk and other.space.device == disk.space.device
+            ]
+            await self._save()
+            disk.note(DiskEvent.EMPTYING_FINISHED)
+        await blocks.disks.save()
+        if self.record.is_gone:
+            await use_stale_packs(blocks, self.source)
+        blocks.packs.io.pins.is_cleanup_due = True
+        blocks.space.count_again()

@@ -1,0 +1,288 @@
+"""Starts, cancels and resumes the jobs that empty data directories, and keeps their records."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from garage_lite.core.disk.block.directories import DISK_JOBS, BlockDirectory
+from garage_lite.core.disk.monitor import Disk, SmallState
+from garage_lite.core.errors import InvalidArgument, NodeError, StorageFailed
+from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.block.emptying.copying import (
+    pack_sizes,
+    room_of,
+    single_file_bytes,
+    takes_data,
+)
+from garage_lite.core.workers.block.emptying.healing import Healers
+from garage_lite.core.workers.block.emptying.job import Emptying
+from garage_lite.core.workers.block.emptying.record import (
+    EmptyingRecord,
+    Phase,
+    decode_records,
+    encode_records,
+)
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+
+log = logging.getLogger(__name__)
+
+RUNNING_MAX: Final = 3
+"""Each job has three threads and about 8 MiB of buffers."""
+ENDED_MAX: Final = 8
+
+
+@dataclass(frozen=True, slots=True)
+class EmptyingStatus:
+    record: EmptyingRecord
+    state: JobState
+    phase: Phase | None
+    done_bytes: int
+    error: str | None
+    """Why the job is waiting, or has failed."""
+    still_used: tuple[Disk, ...]
+    """What the node keeps on the same file system as the emptied directory."""
+
+    @property
+    def can_unplug(self) -> bool:
+        return self.state is JobState.FINISHED and not self.still_used
+
+    @property
+    def outcome(self) -> str | None:
+        """The word for a finished job by which its event chooses its texts."""
+        if self.state is not JobState.FINISHED:
+            return None
+        if self.record.lost_file_count:
+            return "lost"
+        return "shared" if self.still_used else "free"
+
+
+class EmptyingJobs:
+    """One job for each data directory. Refusals raise InvalidArgument and change nothing."""
+
+    def __init__(self, healers: Healers, state: SmallState, runner: WorkerRunner) -> None:
+        self._healers, self._state, self._runner = healers, state, runner
+        self._store, self._blocks = healers.queue.store, healers.queue.store.files
+        self._records: dict[str, EmptyingRecord] = {}
+        self._running: dict[str, tuple[Emptying, Job]] = {}
+        self._changing, self._saving = asyncio.Lock(), asyncio.Lock()
+
+    def resume(self) -> None:
+        """Continue the jobs of the last run. Call it once."""
+        try:
+            stored = self._state.get(DISK_JOBS)
+            self._records = {each.disk: each for each in decode_records(stored)} if stored else {}
+        except StorageFailed as error:
+            log.warning("The jobs that emptied disks are forgotten: %s", error.message)
+        directories = {each.disk.id: each for each in self._blocks.directories}
+        for record in self._records.values():
+            if record.is_running and record.disk in directories:
+                self._launch(directories[record.disk], record)
+            elif record.is_running:
+                record.state = JobState.FAILED.value
+                record.error = "The directory was removed from data_dir before it was empty."
+        for id, directory in directories.items():
+            if id not in self._running and Cause.EMPTYING in directory.disk.health.causes:
+                self._stop_emptying(directory)
+
+    # --- reporting
+
+    def statuses(self) -> list[EmptyingStatus]:
+        """Return the last job of each directory, from the oldest on. This asks no disk."""
+        return [self._status(record) for record in self._records.values()]
+
+    def status(self, directory: BlockDirectory) -> EmptyingStatus | None:
+        record = self._records.get(directory.disk.id)
+        return None if record is None else self._status(record)
+
+    def _status(self, record: EmptyingRecord) -> EmptyingStatus:
+        if record.disk in self._running:
+            emptying, _ = self._running[record.disk]
+            state = JobState.RUNNING if emptying.obstacle is None else JobState.WAITING
+            done = min(emptying.done_bytes, record.total_bytes)
+            return EmptyingStatus(record, state, emptying.phase, done, emptying.obstacle, ())
+        used = tuple(
+            disk
+            for disk in self._blocks.disks
+            if disk.id in record.neighbors and disk.state is not DiskState.EMPTIED
+        )
+        state = JobState(record.state)
+        return EmptyingStatus(record, state, None, record.done_bytes, record.error, used)
+
+    # --- starting and ending
+
+    async def start(
+        self, source: BlockDirectory, target: BlockDirectory | None = None, *, is_gone: bool = False
+    ) -> EmptyingStatus:
+        """Begin to empty a directory, preferably into `target`, and return once that is durable.
+
+        With `is_gone`, nothing more is read from it. A job that is running takes the new options,
+        and a directory that is empty stays so. Also raises NodeError.
+        """
+        async with self._changing:
+            id, old = source.disk.id, self.status(source)
+            target_id = None if target is None else target.disk.id
+            if old is not None and source.disk.state is DiskState.EMPTIED:
+                return old
+            is_running = id in self._running
+            if old and is_running and not is_gone and target_id in (None, old.record.target):
+                return old
+            await self._check(source, target, is_gone)
+            record = EmptyingRecord(id, source.path, None, False, self._store.clock.now_ms())
+            if old and is_running:
+                record = old.record
+            else:  # A canceled job may have left blocks that are still waiting.
+                record.needs_healing = bool(old and old.record.needs_healing)
+                record.unreadable_blocks = old.record.unreadable_blocks if old else 0
+            record = replace(record, target=target_id, is_gone=is_gone)
+            record.needs_healing |= is_gone
+            record.needs_search |= is_gone
+            await self._replace_job(source, record)
+            return self._status(record)
+
+    async def _replace_job(self, source: BlockDirectory, record: EmptyingRecord) -> None:
+        was_running, before = await self._interrupt(source), self._records
+        ended = [id for id, each in before.items() if not each.is_running][:-ENDED_MAX]
+        kept = {id: each for id, each in before.items() if id not in (*ended, record.disk)}
+        self._records = kept | {record.disk: record}
+        try:
+            await self._save()
+        except BaseException:
+            self._records = before
+            if was_running:
+                self._launch(source, before[record.disk])
+            raise
+        self._launch(source, record)
+
+    async def _check(
+        self, source: BlockDirectory, target: BlockDirectory | None, is_gone: bool
+    ) -> None:
+        await self._blocks.disks.examine()
+        status, path = self.status(source), source.path
+        if source.disk.state is DiskState.EMPTIED:
+            raise _no_longer_used(source)
+        others = [
+            each
+            for each in self._blocks.directories
+            if each is not source and not (each.read_only or each.is_leaving)
+        ]
+        if not others:
+            text = "{path} is the only data directory that takes data. Add another one first."
+            raise InvalidArgument(coded("disk.job.only", text, path=path))
+        if target is not None and not (target in others and takes_data(target)):
+            text = "{path} can't take the data."
+            raise InvalidArgument(coded("disk.job.bad_target", text, path=target.path))
+        if len(self._running.keys() - {source.disk.id}) >= RUNNING_MAX:
+            text = "{n} disks are being emptied already."
+            raise InvalidArgument(coded("disk.job.too_many", text, n=RUNNING_MAX))
+        if is_gone and source.disk.state not in UNAVAILABLE:
+            is_stuck = status is not None and status.state is JobState.WAITING
+            if not (is_stuck and Cause.IO_ERRORS in source.disk.health.causes):
+                text = "The disk of {path} is not gone. Remove it normally, which copies its data."
+                raise InvalidArgument(coded("disk.job.not_gone", text, path=path))
+        if not is_gone:
+            await self._check_room(source, [each for each in others if takes_data(each)])
+
+    async def _check_room(self, source: BlockDirectory, targets: list[BlockDirectory]) -> None:
+        blocks = self._blocks
+        if source.disk.state in UNAVAILABLE:
+            text = "The disk of {path} can't be read. Connect it, or confirm that it is gone."
+            raise InvalidArgument(coded("disk.job.unavailable", text, path=source.path))
+
+        def measure() -> int:
+            sizes = pack_sizes(blocks, source).items()
+            packed = sum(size for pack, size in sizes if not blocks.packs.io.is_stale(pack, source))
+            return packed + single_file_bytes(blocks, source)
+
+        try:
+            needed = await blocks.context.read(measure, source)
+        except StorageFailed:
+            return  # The job reports why it can't be read.
+        needed += sum(
+            emptying.record.total_bytes - emptying.record.done_bytes
+            for emptying, _ in self._running.values()
+            if emptying.source is not source
+        )
+        room = sum({each.disk.space.device: room_of(each) for each in targets}.values())
+        if needed > room:
+            text = "Emptying {path} needs {needed} MB, but the other disks have {room} MB free."
+            needed, room = -(-needed // 10**6), room // 10**6
+            raise InvalidArgument(
+                coded("disk.job.no_room", text, path=source.path, needed=needed, room=room)
+            )
+
+    async def cancel(self, source: BlockDirectory) -> None:
+        """Use a directory again. What has been copied stays where it is. Also raises NodeError."""
+        async with self._changing:
+            if source.disk.id not in self._running:
+                text = "{path} is not being emptied."
+                raise InvalidArgument(coded("disk.job.not_running", text, path=source.path))
+            if self._records[source.disk.id].is_gone:
+                raise _no_longer_used(source)
+            await self._interrupt(source)
+            record = self._records[source.disk.id]
+            if source.disk.state is DiskState.EMPTIED:
+                self._launch(source, record)
+                raise _no_longer_used(source)
+            self._stop_emptying(source)
+            self._end(record, JobState.CANCELED, None)
+            await self._blocks.disks.save()
+            await self._save()
+
+    async def _interrupt(self, source: BlockDirectory) -> bool:
+        if (running := self._running.get(source.disk.id)) is not None:
+            running[1].interrupt()
+            await running[1].wait()
+            self._running.pop(source.disk.id, None)
+        return running is not None
+
+    def _stop_emptying(self, source: BlockDirectory) -> None:
+        source.disk.note(DiskEvent.EMPTYING_STOPPED)
+        self._blocks.single_files.io.abandoned.discard(source)
+        self._blocks.packs.io.pins.is_cleanup_due = True
+        self._blocks.space.count_again()
+
+    def _launch(self, source: BlockDirectory, record: EmptyingRecord) -> None:
+        if source.disk.state is not DiskState.EMPTIED:
+            source.disk.note(DiskEvent.EMPTYING_STARTED)
+        emptying = Emptying(self._healers, source, record, self._save)
+
+        def progress() -> str:
+            percent = min(100 * emptying.done_bytes // max(record.total_bytes, 1), 100)
+            return f"{source.path}: {emptying.obstacle or f'{emptying.phase}, {percent}%'}"
+
+        job = Job("Disk emptying", emptying.run, partial(self._finish, emptying), progress=progress)
+        self._running[record.disk] = emptying, job
+        self._runner.start_job(job)
+
+    async def _finish(self, emptying: Emptying, state: JobState, error: str | None) -> None:
+        """If the record can't be stored, the job ends again after the next start."""
+        record, source = emptying.record, emptying.source
+        if source.disk.state is not DiskState.EMPTIED:
+            self._stop_emptying(source)
+        self._end(record, state, error)
+        try:
+            await self._save()
+        except NodeError as failure:
+            log.warning("The outcome of emptying %s is not saved: %s", source.path, failure.message)
+        del self._running[record.disk]
+        if state is JobState.FINISHED:
+            log.warning("Emptied %s. Lost files: %d.", source.path, record.lost_file_count)
+
+    def _end(self, record: EmptyingRecord, state: JobState, error: str | None) -> None:
+        record.state, record.error = state.value, error
+        record.ended_ms = self._store.clock.now_ms()
+
+    async def _save(self) -> None:
+        async with self._saving:
+            await self._state.set(DISK_JOBS, encode_records(self._records.values()))
+
+
+def _no_longer_used(source: BlockDirectory) -> InvalidArgument:
+    text = "The node no longer uses {path}."
+    return InvalidArgument(coded("disk.job.emptied", text, path=source.path))
