@@ -238,11 +238,9 @@ async def running_node(
             metadata, tables, state, layout, cluster, recovering, blocks.throttle, clock, entropy
         )
         stop.push_async_callback(sync.stop)
-        node = await _start_services(
+        yield await _start_services(
             stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, marks
         )
-        stop.callback(block_files.context.begin_stopping)
-        yield node
 
 
 async def _start_services(
@@ -284,6 +282,7 @@ async def _start_services(
     if isinstance(peers, Mesh):
         peers.set_rate_limit(workers.peer_rate)
     await _start_peering(stop, peers, state, gossip, sync)
+    stop.callback(blocks.store.files.context.begin_stopping)
     return Node(
         config=config,
         key=key,

@@ -8,7 +8,6 @@ read is used and the generation is incomplete.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
@@ -21,7 +20,13 @@ from garage_lite.core.cluster.table.prefetch import Prefetch
 from garage_lite.core.cluster.table.quorum_io import retry_on_new_layout
 from garage_lite.core.cluster.table.scan import page_of
 from garage_lite.core.cluster.table.service import ReadOp
-from garage_lite.core.errors import NodeError, QuorumNotReached, StorageFailed, Unavailable
+from garage_lite.core.errors import (
+    DiskUnavailable,
+    NodeError,
+    QuorumNotReached,
+    StorageFailed,
+    Unavailable,
+)
 from garage_lite.core.health.backups import STATE_NAMES
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
@@ -187,17 +192,10 @@ class ClusterSource(LocalSource):
 
     async def _block(self, block: BlockHash) -> StoredBlock | None:
         """While a node is down, a block that was deleted can't be told from an unreachable one."""
-        coordinator = self._node.storage.blocks
-        store = coordinator.store
         async with self._fetching:
             try:
-                if store.files.has(block):
-                    return await store.files.get_stored(block)
-            except StorageFailed as error:
-                log.warning("A block is backed up from another node: %s", error.message)
-                with contextlib.suppress(StorageFailed):  # The scrub then finds it.
-                    await store.queue_if_missing(block)
-            try:
-                return await coordinator.fetcher.fetch(block)
+                return await self._node.storage.blocks.get_stored(block)
+            except DiskUnavailable as error:
+                raise BackupFailed(f"A block can't be read: {error.message}") from error
             except (StorageFailed, Unavailable):
                 return None

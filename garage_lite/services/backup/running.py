@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Sequence
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import DiskUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.node import Node
 from garage_lite.services.backup.cluster_source import ClusterSource
@@ -64,6 +64,8 @@ async def node_source(
         async def read_block(block: BlockHash) -> StoredBlock | None:
             try:
                 return await store.files.get_stored(block)
+            except DiskUnavailable as error:
+                raise BackupFailed(f"A block can't be read: {error.message}") from error
             except StorageFailed as error:
                 await run(fail_if_denied, error)
                 if store.files.is_indexing:  # it may not be lost

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.bulk import BulkService
@@ -32,23 +32,39 @@ from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, retry_on_new_layout
 from garage_lite.core.cluster.throttle import Throttle
-from garage_lite.core.errors import BlockCorrupt, BlockMissing, StorageFailed, Unavailable
+from garage_lite.core.errors import (
+    BlockCorrupt,
+    BlockMissing,
+    DiskSlow,
+    DiskUnavailable,
+    StorageFailed,
+    Unavailable,
+)
+from garage_lite.core.health.disks import SLOW_SECONDS
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import decode_page
 from garage_lite.core.model.rowkeys import Table, block_of, data_id_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import TaskSet, gather_or_cancel
+from garage_lite.core.tasks import TaskSet, cancel_and_wait, gather_or_cancel
 from garage_lite.core.wire.features import Feature
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 _CLOSE_SECONDS: Final = 5.0
 _PUTS_AGAIN_MAX: Final = 2
 """Staged blocks that are read back and put again at once. No upload has reserved their memory."""
+
+
+_Fetch = Callable[[BlockHash], Coroutine[Any, Any, T]]
+
+
+class _LocalRead(Protocol[T_co]):
+    def __call__(self, block: BlockHash, *, wait_if_slow: bool) -> Coroutine[Any, Any, T_co]: ...
 
 
 class BlockCoordinator:
@@ -184,21 +200,62 @@ class BlockCoordinator:
                 (self.sender.put(block, stored, references), self._write(others))
             )
 
-    async def get(self, block: BlockHash) -> bytes:
+    async def get(self, block: BlockHash, *, wait_if_slow: bool = True) -> bytes:
         """Return a block's verified content, from the local disk or from the nearest node that has
-        it.
+        it. Peers are asked as soon as the local disk is slow.
 
-        Raises BlockMissing, BlockCorrupt, StorageFailed or Unavailable.
+        Raises BlockMissing, BlockCorrupt, StorageFailed or Unavailable. Without `wait_if_slow`, it
+        raises DiskSlow if only a slow local disk is left to wait for.
         """
-        if not (self.store.owns(block) or self.store.files.has(block)):
-            return await self.fetcher.get(block)
+        return await self._read(block, self.store.files.get, self.fetcher.get, wait_if_slow)
+
+    async def get_stored(self, block: BlockHash) -> StoredBlock:
+        """Like `get`, but in the stored form and at background priority."""
+        return await self._read(block, self.store.files.get_stored, self.fetcher.fetch, True)
+
+    async def _read(
+        self, block: BlockHash, local: _LocalRead[T], fetch: _Fetch[T], wait_if_slow: bool
+    ) -> T:
+        store = self.store
         try:
-            return await self.store.files.get(block)
-        except (BlockMissing, BlockCorrupt, StorageFailed):
-            await self.store.queue_if_missing(block)
+            if store.owns(block) or store.files.has(block):
+                return await local(block, wait_if_slow=False)
+        except DiskSlow:
+            return await self._hedge(block, local, fetch, wait_if_slow)
+        except DiskUnavailable as error:
+            with suppress(BlockMissing):  # It is not lost while this disk may have it.
+                return await fetch(block)
+            raise error
+        except StorageFailed:
+            await store.queue_if_missing(block)
             if not self.fetcher.others(block):
                 raise
-            return await self.fetcher.get(block)
+        return await fetch(block)
+
+    async def _hedge(
+        self, block: BlockHash, local: _LocalRead[T], fetch: _Fetch[T], wait_if_slow: bool
+    ) -> T:
+        """Ask the peers first, and the slow local disk too if they fail or are slow themselves."""
+        tasks = [asyncio.create_task(fetch(block))]
+        try:
+            await asyncio.wait(tasks, timeout=SLOW_SECONDS)
+            if tasks[0].done() and tasks[0].exception() is None:
+                return tasks[0].result()
+            if tasks[0].done() and not wait_if_slow:
+                raise DiskSlow
+            tasks.append(asyncio.create_task(local(block, wait_if_slow=True)))
+            for _ in tasks:
+                if running := [task for task in tasks if not task.done()]:
+                    await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+                for task in tasks:
+                    if task.done() and task.exception() is None:
+                        return task.result()
+            if isinstance(tasks[1].exception(), DiskUnavailable):
+                return tasks[1].result()
+            await self.store.queue_if_missing(block)
+            return tasks[0 if self.fetcher.others(block) else 1].result()
+        finally:
+            await cancel_and_wait(*tasks)
 
     async def add_references(
         self, blocks: Sequence[BlockHash], rows: Sequence[Update], over_limit: bool = False
@@ -234,7 +291,7 @@ class BlockCoordinator:
 
     async def _has(self, block: BlockHash) -> bool:
         async with self.store.locks.hold(block):
-            return self.store.files.has(block)
+            return bool(await self.store.files.confirm(block))
 
     async def _write(self, rows: Sequence[Update], over_limit: bool = False) -> None:
         if rows:

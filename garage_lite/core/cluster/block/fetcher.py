@@ -3,7 +3,7 @@
 Nodes are tried in the layout's order, nearest first. A Maglev table breaks ties between equally
 near nodes. If a node's first byte does not arrive within about twice its usual time, the request is
 also sent to the next node. The first node to send a byte continues, and the other requests are
-canceled.
+canceled. A node whose disk is slow refuses at once if others are left, and is asked again last.
 
 No data is returned before the whole block is verified. A corrupt response counts as a failure of
 that node, which is then requested to check its copy. If all candidates fail, every other connected
@@ -125,6 +125,7 @@ class BlockFetcher:
         if not queue and not self.others(block):
             raise BlockMissing(f"no copy of block {block.hex()} is left on this node")
         tried = set(queue)
+        slow: set[NodeId] = set()
         running: list[_Attempt] = []
         failures: list[Exception] = []
         progress = asyncio.Event()
@@ -133,7 +134,9 @@ class BlockFetcher:
             while queue or running or (queue := self._untried_peers(tried)):
                 begun = any(one.has_begun for one in running)
                 if queue and not begun and (late or not running):
-                    running.append(self._start(queue.popleft(), block, background, progress))
+                    node = queue.popleft()
+                    attempt = _Attempt(node, progress, may_refuse=bool(queue) and node not in slow)
+                    running.append(self._start(attempt, block, background, progress))
                 hedge = bool(queue) and not begun and not background
                 late = not await _wait_for_progress(
                     progress, self._hedge_delay_seconds(running[-1]) if hedge else None
@@ -148,8 +151,12 @@ class BlockFetcher:
                     one.cancel()
                     if not isinstance(error, Exception):
                         raise error
-                    failures.append(error)
                     self._failed(one.node, block, error)
+                    if one.may_refuse and _has_code(error, "DiskSlow"):
+                        slow.add(one.node)
+                        queue.append(one.node)
+                    else:
+                        failures.append(error)
                 if any(one.has_begun for one in running):
                     for one in [one for one in running if not one.has_begun]:
                         running.remove(one)
@@ -176,9 +183,8 @@ class BlockFetcher:
         ]
 
     def _start(
-        self, node: NodeId, block: BlockHash, background: bool, progress: asyncio.Event
+        self, attempt: _Attempt, block: BlockHash, background: bool, progress: asyncio.Event
     ) -> _Attempt:
-        attempt = _Attempt(node, progress)
         attempt.task = asyncio.create_task(self._fetch_from(attempt, block, background))
         attempt.task.add_done_callback(lambda _: progress.set())
         return attempt
@@ -207,7 +213,7 @@ class BlockFetcher:
         reply = await self._cluster.call(
             attempt.node,
             GET,
-            [block, background],
+            [block, background, attempt.may_refuse],
             timeout=GET_SECONDS,
             priority=BACKGROUND if background else BULK,
         )
@@ -256,8 +262,9 @@ class BlockFetcher:
 class _Attempt:
     """A block request to one node."""
 
-    def __init__(self, node: NodeId, progress: asyncio.Event) -> None:
+    def __init__(self, node: NodeId, progress: asyncio.Event, *, may_refuse: bool) -> None:
         self.node = node
+        self.may_refuse = may_refuse
         self.has_begun = False
         self.begun_us = 0
         self.task: asyncio.Task[_FetchedBlock]
@@ -290,11 +297,15 @@ async def _drain(stream: AsyncIterator[Buffer]) -> None:
         continue
 
 
+def _has_code(error: Exception, code: str) -> bool:
+    return isinstance(error, PeerFailed) and error.code == code
+
+
 def _fetch_error(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
     """Return BlockMissing if every candidate node reported the block missing, and Unavailable
     otherwise."""
     errors = list(failures)
-    if errors and all(isinstance(e, PeerFailed) and e.code == "BlockMissing" for e in errors):
+    if errors and all(_has_code(error, "BlockMissing") for error in errors):
         return BlockMissing(f"no node has block {block.hex()}")
     why = "; ".join(sorted({str(error) for error in errors}))
     return Unavailable(f"block {block.hex()} can't be read now{f' ({why})' if why else ''}")

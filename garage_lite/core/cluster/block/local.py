@@ -27,7 +27,7 @@ from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import DamagedRow, StorageFailed
+from garage_lite.core.errors import DamagedRow, DiskUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import (
     BLOCK_HASH,
@@ -78,6 +78,8 @@ class BlockStore:
 
     async def status(self, block: BlockHash) -> BlockStatus:
         """Return the status of a block to report to a peer. Raises StorageFailed."""
+        if await self.files.confirm(block) is None:
+            return BlockStatus.UNKNOWN
         async with self.locks.hold(block):
             state = self.local_state(block)
         if not state.owner or (self.files.is_indexing and not state.present):
@@ -144,6 +146,19 @@ class BlockStore:
             return False
         return True
 
+    @property
+    def has_all_disks(self) -> bool:
+        """Whether every data disk is available. Otherwise one of them may have any block."""
+        context = self.files.context
+        return all(map(context.is_available, context.io.used_directories))
+
+    def is_known_present(self, block: BlockHash) -> bool:
+        """Like `files.has`, but False if only an unavailable disk could tell."""
+        try:
+            return self.files.has(block)
+        except DiskUnavailable:
+            return False
+
     def has_vanished(self, block: BlockHash) -> bool:
         """Return whether a needed block is neither present nor queued. Raises StorageFailed.
 
@@ -163,7 +178,8 @@ class BlockStore:
         Raises StorageFailed.
         """
         if self.has_vanished(block):
-            await self.write(resync_rows(block, self.clock.now_us()) + lost_rows(block))
+            lost = lost_rows(block) if self.has_all_disks else []
+            await self.write(resync_rows(block, self.clock.now_us()) + lost)
 
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
         """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""

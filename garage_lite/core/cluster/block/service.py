@@ -6,7 +6,8 @@
     block/commit see replica_batches.py
     block/refer  [layout version, references, rows]
                                         -> [whether the file is present, ...], one per reference
-    block/get    [block, background?]   -> stored size, and a stream: one byte (1 for a zstd
+    block/get    [block, background?, refuse if the disk is slow?]
+                                        -> stored size, and a stream: one byte (1 for a zstd
                                            frame, 0 for uncompressed), then the block
     block/has    [block, ...]           -> [whether the file is present, ...]
     block/sizes  [block, ...]           -> [stored size | nil, ...]
@@ -38,6 +39,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
@@ -49,6 +51,7 @@ from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
+    DiskSlow,
     InvalidArgument,
     NodeError,
     Unavailable,
@@ -243,7 +246,7 @@ class BlockService:
         now_us = store.clock.now_us()
         rows = [*self._rows(references), *companions]
         for block in {reference.block for reference in references}:
-            if not store.files.has(block):
+            if not store.is_known_present(block):
                 stays = self._layout.node in self._layout.lookup.block_writers(partition_of(block))
                 due_us = now_us + (ARRIVAL_US if stays else FORMER_OWNER_DELAY_US)
                 rows += [Update(*row) for row in resync_rows(block, due_us)]
@@ -253,7 +256,7 @@ class BlockService:
             # Once the lock is held, any earlier deletion has finished. A later one counts the new
             # rows.
             async with store.locks.hold(reference.block):
-                here[reference.block] = store.files.has(reference.block)
+                here[reference.block] = bool(await store.files.confirm(reference.block))
         return [here[reference.block] for reference in references]
 
     def _rows(self, references: Sequence[ReferenceRow]) -> list[Update]:
@@ -351,26 +354,36 @@ class BlockService:
 
     async def _on_get(self, request: RpcRequest) -> RpcReply:
         match request.payload:
-            case [bytes() as name, bool() as background, *_]:
-                block = _block(name)
+            case [bytes() as name, bool() as background, *more]:
+                block, may_refuse = _block(name), more[:1] == [True]
             case _:
                 raise InvalidArgument("a peer sent a malformed block request")
         size = self._store.files.stored_size(block)
         if size is None:
             await self._store.queue_if_missing(block)
             raise BlockMissing(f"block {block.hex()} is not on this node")
-        return RpcReply(size, self._content(block, size, background))
+        return RpcReply(size, self._content(block, size, background, may_refuse))
 
     async def _content(
-        self, block: BlockHash, size: int, background: bool
+        self, block: BlockHash, size: int, background: bool, may_refuse: bool
     ) -> AsyncIterator[Buffer]:
         """Yield the compression flag and the verified block.
 
         If the reader stalls, the block is discarded to free its memory for other readers.
         """
         semaphore = self.background if background else self.outgoing
-        async with semaphore.hold(size):
-            stored = await self._store.files.get_stored(block)
+        files = self._store.files
+        async with AsyncExitStack() as memory:
+            await memory.enter_async_context(semaphore.hold(size))
+            try:
+                stored = await files.get_stored(block, wait_if_slow=False)
+            except DiskSlow:
+                if may_refuse:
+                    raise
+                await memory.aclose()
+                async with files.slow_turn(block, semaphore):
+                    await memory.enter_async_context(semaphore.hold(size))
+                    stored = await files.get_stored(block)
             pieces = deque([bytes([stored.compressed]), *split_into_pieces(stored)])
             del stored
             loop = asyncio.get_running_loop()
@@ -386,7 +399,7 @@ class BlockService:
                     raise Unavailable("the block was not read in time")
 
     async def _on_has(self, request: RpcRequest) -> list[bool]:
-        return [self._store.files.has(block) for block in _blocks(request.payload)]
+        return [bool(await self._store.files.confirm(one)) for one in _blocks(request.payload)]
 
     async def _on_sizes(self, request: RpcRequest) -> list[int | None]:
         sizes = []

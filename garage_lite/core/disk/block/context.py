@@ -132,7 +132,6 @@ class BlockContext:
         }
         first, *others = self._jobs.values()
         self._jobs[None] = jobs(*io.directories.values()) if others else first
-        self.writers = self.writers_of(None)
         self.choice = DiskChoice(io, self.read)
         self.space = StorageSpace(state, options.node[:16], used_bytes, self.choice.is_low)
         self.space.check_disks = partial(self.choice.check_room, BLOCK_BYTES + PAGE_BYTES)

@@ -238,13 +238,12 @@ class SingleFileIo:
             ):
                 self.leaves[directory].invalidate(leaf)
 
-    def has_folders(self) -> bool:
-        """Return whether any data directory has a folder for single files, apart from those that
+    def has_folders(self, directory: BlockDirectory) -> bool:
+        """Return whether a data directory has a folder for single files, apart from those that
         only foreign entries keep from being removed."""
         return any(
-            not self._has_only_foreign(folder_path(each.path, folder * LEAVES_PER_FOLDER))
-            for each in self._io.used_directories
-            for folder in folder_numbers(self._files, each.path)
+            not self._has_only_foreign(folder_path(directory.path, folder * LEAVES_PER_FOLDER))
+            for folder in folder_numbers(self._files, directory.path)
         )
 
     def _has_only_foreign(self, path: str) -> bool:

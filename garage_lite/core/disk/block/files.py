@@ -174,13 +174,21 @@ class SingleFiles:
         async with self.locks.hold(block):
             present = self.is_stored(block)
             for directory in context.io.used_directories:
-                is_ready = context.is_available(directory) and not self._is_hung(directory)
-                is_kept = directory.read_only or directory.is_leaving
-                if not is_kept and (self.may_exist or is_ready):
+                if self.may_exist and not (directory.read_only or directory.is_leaving):
                     job = partial(self.io.remove_all, block, directory)
                     what = f"block {block.hex()} was not deleted"
                     await self.sync_changes(await context.write(job, what, directory))
         context.counts.deleted += present
+
+    async def has_folders(self) -> bool:
+        """Return whether an open directory has folders for single files, or may have some."""
+        for directory in self._context.io.used_directories:
+            try:
+                if await self._context.look(partial(self.io.has_folders, directory), directory):
+                    return True
+            except DiskUnavailable:
+                return True
+        return False
 
     async def recount(self) -> AsyncIterator[None]:
         """Measure all files again, yielding after each short step."""

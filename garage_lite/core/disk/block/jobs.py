@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, TypeVar
 
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
 from garage_lite.core.errors import DiskFull, DiskSlow, DiskUnavailable, NodeError, StorageFailed
@@ -31,12 +31,6 @@ T = TypeVar("T")
 WATCH_SECONDS: Final = 0.5
 """How often the state of a disk is checked while a caller waits for it."""
 STOP_SECONDS: Final = 2.0
-
-
-class RunJob(Protocol):
-    """`run_job` with its pool and message chosen."""
-
-    async def __call__(self, job: Callable[[], T], /) -> T: ...
 
 
 @contextmanager

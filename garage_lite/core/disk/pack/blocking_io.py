@@ -171,11 +171,6 @@ class PackIo:
                 self._places[pack] = directory
         return packs
 
-    def all_packs(self) -> set[bytes]:
-        """Return the packs in the directories that are available."""
-        available = (each for each in self.directories if each.is_available)
-        return {pack for each in available for pack in self.packs_in(each)}
-
     # --- reading
 
     def has_valid_header(self, record: PackRecord) -> bool:

@@ -22,8 +22,8 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.pack_format import FOLDER, PackRecord
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import allocated_bytes
+from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.jobs import RunJob
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.index import (
     ROWS_MAX,
@@ -55,7 +55,7 @@ class _Step(NamedTuple):
 class PackRescan:
     """The packs that are waiting to be scanned. Methods raise StorageFailed and DiskFull."""
 
-    def __init__(self, io: PackIo, index: PackIndex, run: RunJob) -> None:
+    def __init__(self, io: PackIo, index: PackIndex, context: BlockContext) -> None:
         self.waiting: dict[bytes, int] = {}
         """The offset at which to begin, by pack. No space of these packs may be freed."""
         self.unreadable: set[bytes] = set()
@@ -64,7 +64,7 @@ class PackRescan:
         """Packs that are being moved to another directory, and must stay as they are."""
         self._io = io
         self._index = index
-        self._run = run
+        self._run = context.read
         self._missing: list[bytes] = []
         self._resetting: list[bytes] = []
         self._compared: dict[BlockDirectory, int] = {}
@@ -95,7 +95,7 @@ class PackRescan:
     async def compare(self, open_packs: Container[bytes] = ()) -> None:
         """Find the packs to scan, and those that are missing, apart from `open_packs`."""
         seen = {each: each.openings for each in self._io.directories if each.is_available}
-        packs = await self._run(self._io.all_packs)
+        packs = await self.all_packs()
         found = {pack: 0 for pack in sorted(packs) if pack not in open_packs}
         missing = []
         try:
@@ -112,6 +112,14 @@ class PackRescan:
         self.unreadable.difference_update(found)
         self._compared |= seen
         self._missing = [] if self._absent() else missing
+
+    async def all_packs(self) -> set[bytes]:
+        """Return the packs in the directories that are available."""
+        found: set[bytes] = set()
+        for directory in self._io.directories:
+            if directory.is_available:
+                found.update(await self._run(partial(self._io.packs_in, directory), directory))
+        return found
 
     def _absent(self) -> list[BlockDirectory]:
         return [each for each in self._io.directories if not (each.is_available or each.is_emptied)]
@@ -137,7 +145,7 @@ class PackRescan:
                     raise
                 for directory in absent:  # The pack is found again when they have returned.
                     self._compared.pop(directory, None)
-                if await self._run(partial(self._is_reachable, pack)):
+                if pack in await self.all_packs():
                     raise
             del self.waiting[pack]
         while self._missing:
@@ -146,16 +154,15 @@ class PackRescan:
             await self._index.write([request_compaction(pack, now_us) for pack in packs])
             del self._missing[-ROWS_MAX:]
 
-    def _is_reachable(self, pack: bytes) -> bool:
-        return pack in self._io.all_packs()
-
     async def _scan(self, pack: bytes) -> AsyncIterator[int]:
         offset = good_end = self.waiting[pack]
         doubtful: list[PackRecord] = []
         """Corrupt records after the last good one. They are a torn tail unless one follows."""
         is_last = False
         while not is_last:
-            step = await self._run(partial(self._read_step, pack, offset))
+            step = await self._run(
+                partial(self._read_step, pack, offset), self._io.directory_of(pack)
+            )
             found: list[PackRecord] = []
             for record in step.records:
                 doubtful.append(record)
@@ -190,7 +197,8 @@ class PackRescan:
         except DamagedRow:
             self.unreadable.add(pack)
             return
-        size = await self._run(partial(self._cut_tail, pack, allocated_bytes(good_end)))
+        job = partial(self._cut_tail, pack, allocated_bytes(good_end))
+        size = await self._run(job, self._io.directory_of(pack))
         await self._index.write(seal(pack, size, self._index.clock.now_us()))
 
     def _cut_tail(self, pack: bytes, end: int) -> int:

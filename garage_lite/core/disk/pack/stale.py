@@ -66,6 +66,6 @@ async def use_stale_packs(blocks: PackedBlocks, lost: BlockDirectory) -> None:
     """After a directory has been given up, use the old files of the packs that were moved to it."""
     io = blocks.packs.io
     if packs := {pack for pack in io.pins.packs() if io.pins.get(pack) == lost.id}:
-        found = await blocks.context.read(io.all_packs)
+        found = await blocks.rescan.all_packs()
         blocks.rescan.scan_again(sorted(packs & found))  # compaction may have dropped their rows
         await io.pins.unpin(packs.__contains__)

@@ -10,6 +10,7 @@ block must hold the block's lock (`core/disk/block/locks.py`) for the whole oper
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
@@ -122,7 +123,7 @@ class PackedBlocks:
             io, entropy, context.jobs_of, fsync=options.fsync, pack_bytes=options.pack_bytes
         )
         self.packs = Packs(context, io, index, self._appender, self.has, self._file_write)
-        self.rescan = PackRescan(io, index, context.read)
+        self.rescan = PackRescan(io, index, context)
         self.compaction = PackCompaction(self.packs, self.lookup, self.rescan, self._quarantine)
         self._has_scanned_all = False
 
@@ -171,14 +172,14 @@ class PackedBlocks:
         for directory in self.directories:
             if not directory.read_only:
                 await self.context.write(
-                    directory.allow_packs, f"{directory.path} was not upgraded"
+                    directory.allow_packs, f"{directory.path} was not upgraded", directory
                 )
         await self.look_for_single_files()
         self.writes_packs = True
         self.single_files.may_exist = self.has_single_files
 
     async def look_for_single_files(self) -> None:
-        self.has_single_files = await self.context.read(self.single_files.io.has_folders)
+        self.has_single_files = await self.single_files.has_folders()
         self.single_files.may_exist = self.has_single_files or not self.writes_packs
 
     @property
@@ -202,7 +203,7 @@ class PackedBlocks:
     async def rescan_if_damaged(self) -> None:
         """Have all packs scanned, once per run, if the index may have lost rows."""
         if self.index.is_damaged and not self._has_scanned_all:
-            packs = await self.context.read(self._pack_io.all_packs)
+            packs = await self.rescan.all_packs()
             self._has_scanned_all = True
             self.rescan.scan_again(sorted(packs - self._appender.open_packs.keys()))
 
@@ -343,6 +344,10 @@ class PackedBlocks:
         if at is None or at.quarantined:
             return next(iter(self.single_files.io.search_order(block)), self.directories[0])
         return self._pack_io.directory_of(at.pack)
+
+    def slow_turn(self, block: BlockHash, budget: object) -> asyncio.Lock:
+        """Return the lock to hold, before any memory of `budget`, to wait for a slow disk."""
+        return self.context.jobs_of(self.directory_of(block)).slow_turns[budget]
 
     async def absent(
         self, blocks: Sequence[BlockHash], unknown: list[BlockHash] | None = None
@@ -745,16 +750,18 @@ class PackedBlocks:
             await move_records(self.packs, directory, [(record, stored)])
 
     def directory_spaces(self) -> list[DirectorySpace]:
-        """Return the space on the disk of each data directory. Raises StorageFailed."""
-        files, paths = self._io.files, [each.path for each in self.directories if each.is_available]
+        """Return the space on each available data disk, without waiting. Raises StorageFailed."""
         try:
-            return [
-                DirectorySpace(
-                    path, files.free_bytes(path), files.total_bytes(path), files.device(path)
-                )
-                for path in paths
-            ]
+            return [self._space_of(each) for each in self.directories if each.is_available]
         except OSError as error:
             raise storage_error(
                 error, "the free space of a data directory can't be read"
             ) from error
+
+    def _space_of(self, directory: BlockDirectory) -> DirectorySpace:
+        files, path, last = self._io.files, directory.path, directory.disk.space
+        if directory.disk.is_slow or not last.volume.is_local:
+            return DirectorySpace(path, last.free, last.total, last.device or 0)
+        return DirectorySpace(
+            path, files.free_bytes(path), files.total_bytes(path), files.device(path)
+        )

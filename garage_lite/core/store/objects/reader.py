@@ -7,7 +7,8 @@ job, while memory is plentiful.
 
 Each block is charged to the memory budget shared by all bodies. If other streams are waiting for
 memory, a slow client's block is dropped and fetched again when the client continues. The more
-streams are waiting, the sooner that happens.
+streams are waiting, the sooner that happens. Of the streams that need a slow disk, only one at a
+time holds memory.
 
 An object of one block is read in one step, without a stream of spans, while few requests are in
 flight.
@@ -20,12 +21,12 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.scan import Row
-from garage_lite.core.errors import BlockMissing, ContentGone, DamagedRow, StorageFailed
+from garage_lite.core.errors import BlockMissing, ContentGone, DamagedRow, DiskSlow, StorageFailed
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import (
     ENCRYPTION_OVERHEAD,
@@ -344,7 +345,8 @@ class _Fetch:
     async def _get(self) -> None:
         while self._prefetch_task is not None:
             early, self._prefetch_task = self._prefetch_task, None
-            await early
+            with suppress(DiskSlow):
+                await early
             if self._content is not None:
                 return
         size = self._span.block.size
@@ -352,10 +354,21 @@ class _Fetch:
             await self._reservation.acquire_again(size)
         else:
             await self._reservation.acquire(size, size)
-        await self._load()
+        try:
+            await self._load()
+        except DiskSlow:
+            storage = self._storage
+            async with storage.blocks.store.files.slow_turn(self._span.block.hash, storage.budget):
+                await self._reservation.acquire(size, size)
+                await self._load(wait_if_slow=True)
 
-    async def _load(self) -> None:
-        content = await self._storage.blocks.get(self._span.block.hash)
+    async def _load(self, *, wait_if_slow: bool = False) -> None:
+        block = self._span.block.hash
+        try:
+            content = await self._storage.blocks.get(block, wait_if_slow=wait_if_slow)
+        except DiskSlow:
+            self._reservation.drop()
+            raise
         _check_length(content, self._span.block)
         if self._cipher is not None:
             content = await asyncio.get_running_loop().run_in_executor(
@@ -622,7 +635,8 @@ async def _read_only_block(
     start: int,
     end: int,
 ) -> ByteStream | None:
-    """Read the bytes [start, end) of a version's only block, or return None if memory is short.
+    """Read the bytes [start, end) of a version's only block, or return None if memory is short or
+    its disk is slow.
 
     The result stays in memory until its client has taken it, so it counts as a piece.
     """
@@ -635,8 +649,11 @@ async def _read_only_block(
             reservation.close()
             return None
         with storage.blocks.leases.hold(bucket, version.id):
-            content = await storage.blocks.get(block.hash)
+            content = await storage.blocks.get(block.hash, wait_if_slow=False)
         _check_length(content, block)
+    except DiskSlow:
+        reservation.close()
+        return None
     except BaseException:
         reservation.close()
         raise

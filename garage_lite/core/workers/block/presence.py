@@ -32,13 +32,20 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.context import UNREADABLE_MAX
+from garage_lite.core.disk.monitor import RECHECK_SECONDS
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
-from garage_lite.core.workers.runtime.runner import DONE, StepResult, WorkerProgress, WorkerState
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    DONE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
 
 log = logging.getLogger(__name__)
 
@@ -80,6 +87,8 @@ class PresenceCheck:
         self.is_done = False
         self.is_thorough = False
         self._must_restart = False
+        self._skipped_from: tuple[BlockHash | None, int, int] | None = None
+        """The position and the counts before the first batch that lacked a disk."""
 
     def restart(self) -> None:
         """Make a check that is not done yet start again from the first block."""
@@ -89,14 +98,13 @@ class PresenceCheck:
         store = self._store
         if self._must_restart:
             self._must_restart, self._last, self.checked, self.missing = False, None, 0, 0
+            self._skipped_from = None
         start_us = store.clock.monotonic_us()
         batch = await self._next_batch()
         if batch:
             for block in filter(store.files.context.unreadable.__contains__, batch):
                 await store.is_readable(block)  # it may have been stored again
-            if self.is_thorough:
-                await store.files.verify_if_hollow(batch)
-            absent = [one for one in await store.files.absent(batch) if is_missing(store, one)]
+            absent = [one for one in await self._absent(batch) if is_missing(store, one)]
             now_us = store.clock.now_us()
             new = [block for block in absent if store.entry(block) is None]
             if new:
@@ -113,10 +121,30 @@ class PresenceCheck:
             self.checked += len(batch)
             self.missing += len(absent)
         if len(batch) < BATCH_BLOCKS and not self._must_restart:
+            if self._skipped_from is not None:
+                return self._return_to_skipped()
             self.is_done = True
             return DONE
         took_us = store.clock.monotonic_us() - start_us
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(took_us, TRANQUILITY))
+
+    async def _absent(self, batch: list[BlockHash]) -> list[BlockHash]:
+        """Leave the blocks of a disk that is unavailable for the end."""
+        files = self._store.files
+        unknown: list[BlockHash] | None = None if self._store.has_all_disks else []
+        if self.is_thorough:
+            await files.verify_if_hollow(batch)
+        absent = await files.absent(batch, unknown)
+        if unknown is not None and self._skipped_from is None:
+            self._skipped_from = self._last, self.checked, self.missing
+        return absent
+
+    def _return_to_skipped(self) -> StepResult:
+        if self._skipped_from is not None and self._store.has_all_disks:
+            self._last, self.checked, self.missing = self._skipped_from
+            self._skipped_from = None
+            return BUSY
+        return StepResult(WorkerState.THROTTLED, int(RECHECK_SECONDS * 1_000_000))
 
     async def _next_batch(self) -> list[BlockHash]:
         batch: list[BlockHash] = []
@@ -159,7 +187,8 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
     if not (failed or due):
         return MissingBlocks(0, 0)
     missing = set()
-    for block in await store.files.absent([*failed, *due]):
+    unknown: list[BlockHash] = []  # For these, what was last seen counts.
+    for block in [*await store.files.absent([*failed, *due], unknown), *unknown]:
         if is_missing(store, block):
             missing.add(block)
         await asyncio.sleep(0)

@@ -322,7 +322,7 @@ class ResyncQueue:
             except (BlockMissing, Unavailable) as error:
                 if await self._skip_if_unused(block, due_us, entry):
                     return
-                if isinstance(error, BlockMissing):
+                if isinstance(error, BlockMissing) and store.has_all_disks:
                     await self._note_not_found(block)
                 raise
             async with store.locks.hold(block):

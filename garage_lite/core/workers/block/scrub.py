@@ -9,6 +9,9 @@ A file without a resync entry is also queued if it has no live reference or belo
 Such a file is left by a crash during a deletion or by two layout changes in a row, and nothing else
 would find it. Finally, the scrub checks that every referenced block exists, because a walk over the
 files cannot find a file that has vanished.
+
+The scrub waits for a disk that is missing or not responding. After an hour it leaves that disk out,
+if the node has another one.
 """
 
 from __future__ import annotations
@@ -35,7 +38,13 @@ from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
-from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
+from garage_lite.core.errors import (
+    DamagedRow,
+    DiskUnavailable,
+    NodeError,
+    NotAllowedHere,
+    StorageFailed,
+)
 from garage_lite.core.health.disks import UNAVAILABLE, DiskEvent, DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
@@ -53,6 +62,7 @@ from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVa
 log = logging.getLogger(__name__)
 
 POLL_SECONDS: Final = 60.0
+DISK_WAIT_US: Final = 3_600_000_000
 SOUGHT_AT_ONCE: Final = 64
 _ROW: Final = "scrub"
 
@@ -88,6 +98,8 @@ class ScrubWorker:
         self._last_probed: BlockHash | None = None
         """The last block whose existence was checked, in the phase after all files are verified."""
         self._checkpoint_us = 0
+        self._unavailable_us: dict[BlockDirectory, int] = {}
+        """When the scrub found each disk unavailable that still is."""
         stored = state.get(_ROW)
         self._is_saved = stored is not None
         self.state = (
@@ -173,6 +185,8 @@ class ScrubWorker:
         for directory in self._store.files.directories:
             if directory.id < state.directory:
                 continue
+            if self._leaves_out(directory):
+                continue
             leaf = state.leaf if directory.id == state.directory else 0
             try:
                 found = await self._store.files.single_files.next_leaf(directory, leaf)
@@ -203,6 +217,8 @@ class ScrubWorker:
             self._packs = self._store.files.pack_sizes()
         ids = list(self._packs)
         for pack in ids[bisect_left(ids, state.pack or b"") :]:
+            if self._leaves_out(self._store.files.packs.io.directory_of(pack)):
+                continue
             offset = state.leaf if pack == state.pack else 0
             found = await self._store.files.next_records(pack, offset)
             if self.state is not state:
@@ -211,6 +227,18 @@ class ScrubWorker:
                 self.state, self._batch = state.at(pack, offset), found[::-1]
                 return BUSY
         return await self._probe_next_blocks()
+
+    def _leaves_out(self, directory: BlockDirectory) -> bool:
+        """Return whether to skip something because its disk has been unavailable for too long."""
+        context, now_us = self._store.files.context, self._store.clock.monotonic_us()
+        if directory.is_emptied or context.is_available(directory):
+            self._unavailable_us.pop(directory, None)
+            return False
+        if now_us - self._unavailable_us.setdefault(directory, now_us) < DISK_WAIT_US:
+            return False
+        has_other = any(map(context.is_available, context.io.used_directories))
+        self._unreadable += has_other
+        return has_other
 
     async def _remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
         """Release 1225d80 kept the directory of a deleted block, which takes space and an inode."""
@@ -269,6 +297,9 @@ class ScrubWorker:
         copy = batch.pop()
         try:
             checked = await self._store.files.check(copy)
+        except DiskUnavailable:
+            batch.clear()  # The position is kept, so they are listed again.
+            raise
         except NodeError as error:
             self._unreadable += 1
             log.warning("scrub: %s", error.message)

@@ -9,7 +9,7 @@ import pytest
 
 from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.block.scrub import DAY_US, ScrubPhase, ScrubState
-from garage_lite.core.errors import BlockCorrupt, NotAllowedHere, StorageFailed
+from garage_lite.core.errors import BlockCorrupt, DiskUnavailable, NotAllowedHere, StorageFailed
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.resync import failed_entries
@@ -437,3 +437,33 @@ def test_only_a_whole_run_without_errors_ends_a_disks_failing_state() -> None:
         await node.close()
 
     run(scenario(), 1)
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_run_waits_an_hour_for_a_hung_disk_and_then_leaves_it_out(returns) -> None:
+    async def scenario() -> None:
+        node = await filled(TWO)
+        files, scrub, read = node.store.files, scrub_of(node), []
+        hung, check = files.directories[0], files.check
+        good = [n for n in range(FILES) if files.directory_of(named(noise(n, 40))) is not hung]
+
+        async def counted(copy):
+            result = await check(copy)
+            read.append(copy)
+            return result
+
+        files.check = counted
+        await scrub.command("start")
+        hung.disk.note(DiskEvent.STALLED)
+        with pytest.raises(DiskUnavailable):
+            await steps(scrub)
+        await asyncio.sleep(3600)
+        if returns:
+            hung.disk.note(DiskEvent.RESPONDED)
+        await steps(scrub)
+        assert scrub.state.phase is ScrubPhase.WAITING and not scrub.state.corruptions
+        assert len(read) == FILES if returns else 0 < len(read) == len(good) < FILES
+        assert ("could not be read" in " ".join(scrub.progress().freeform)) != returns
+        assert node.entries() == 0
+
+    run(scenario())
