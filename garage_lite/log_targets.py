@@ -35,6 +35,7 @@ RELEASED: Final = {
     "core.disk.block.jobs": "core.disk.block_files",
     "core.disk.lsm.compactor": "core.disk.metadata_background",
     "core.disk.lsm.live_files": "core.disk.metadata_tiers",
+    "core.disk.lsm.records": "core.disk.metadata core.disk.waiting core.disk.lsm.store",
     "core.disk.lsm.recovery": "core.disk.metadata",
     "core.disk.lsm.scrubber": "core.disk.metadata",
     "core.disk.lsm.sstable_files": "core.disk.segment_files",

@@ -517,8 +517,8 @@ async def _open_store(
     """Open the metadata, and find out whether the node has run with newer metadata."""
     files, directory = platform.files, config.metadata_dir
     was_snapshot = is_snapshot(files, f"{directory}/{METALOG}", log_file_bytes)
-    monitored = MonitoredFiles(disks, only=_metadata_disk(disks, directory))
-    metadata = await _open_metadata(config, platform, monitored, log_file_bytes)
+    disk = _metadata_disk(disks, directory)
+    metadata = await _open_metadata(config, platform, disks, disk, log_file_bytes)
     marks = HighWaterMarks(files, directory, metadata)
     stop.push_async_callback(marks.stopped)
     stop.push_async_callback(metadata.close)
@@ -595,18 +595,19 @@ async def _start_losses(
 
 
 async def _open_metadata(
-    config: Config, platform: Platform, files: Files, log_file_bytes: int
+    config: Config, platform: Platform, disks: Disks, disk: Disk, log_file_bytes: int
 ) -> MetadataStore:
     options = MetadataOptions(
         suffix_bytes=SUFFIX_BYTES,
         fsync=config.metadata_fsync,
         log_file_bytes=log_file_bytes,
         pause=platform.pause,
+        disk=disk,
         snapshots_directory=config.metadata_snapshots_dir,
         may_be_read_only=True,
     )
     refuse_unfinished_restore(platform.files, config.metadata_dir)
-    directory = f"{config.metadata_dir}/{METALOG}"
+    files, directory = MonitoredFiles(disks, only=disk), f"{config.metadata_dir}/{METALOG}"
     return await MetadataStore.open(files, directory, platform.clock, platform.entropy, options)
 
 

@@ -80,6 +80,7 @@ class Replica:
         self.durable: View = store
         self.ranges = store.listing_observer = RangeReads(store)
         self.footprints = Footprints(store)
+        self.once_settled = store.once_settled
         self.active_ms = 0
         """The time of the last write that was not `periodic`."""
         self.cascades = asyncio.Event()
@@ -123,7 +124,8 @@ class Replica:
         of the catalog, and those that turn out to delete stored data, need none of them.
 
         Raises DiskFull, StorageFailed, Unavailable, and any error that `guard` raises. After
-        StorageFailed the outcome is unknown; after any other error nothing has changed.
+        StorageFailed or DiskNotResponding the outcome is unknown; after any other error nothing has
+        changed.
         """
         await self._store.room()
         if guard is not None:

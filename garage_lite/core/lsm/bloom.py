@@ -22,6 +22,7 @@ _STEP: Final = 512
 _SPREAD: Final = 0x9E3779B97F4A7C15
 _WORD: Final = (1 << 64) - 1
 _CHUNK_BYTES: Final = 256
+_PAGE_BYTES: Final = 4096
 
 
 def _mask(seed: int) -> int:
@@ -53,14 +54,21 @@ def probe(hashed: int) -> tuple[int, int]:
     return spread >> 32, MASKS[spread >> 20 & _MASKS - 1]
 
 
+def _is_in_memory(offset: int, length: int) -> bool:
+    return True
+
+
 class CheckedFilter:
     """The words of a filter that is mapped from its file, verified at each access.
 
     The kernel may read a mapped page from the disk again at any time. A word that cannot be
     verified matches every key, so the lookup continues in the SSTable's blocks.
+
+    A page fault holds the GIL, so on a hung disk it would stop every thread. After `expire`, each
+    page is therefore loaded by an ordinary read before it is touched.
     """
 
-    __slots__ = ("_checksums", "_mapped", "_on_damage")
+    __slots__ = ("_checksums", "_expired", "_load", "_mapped", "_on_damage")
 
     def __init__(self, pieces: Iterable[bytes], on_damage: Callable[[], None]) -> None:
         """`pieces` are the right bytes of the filter. All but the last are whole chunks."""
@@ -74,15 +82,32 @@ class CheckedFilter:
         )
         self._mapped: tuple[memoryview, memoryview] | None = None
         self._on_damage = on_damage
+        self._load: Callable[[int, int], bool] = _is_in_memory
+        self._expired = bytearray(len(self._checksums) * _CHUNK_BYTES // _PAGE_BYTES + 1)
 
-    def use(self, mapped: memoryview | None) -> None:
-        """Read from these bytes from now on. With None, every key matches."""
+    def expire(self) -> None:
+        self._expired = bytearray(b"\x01") * len(self._expired)
+
+    def use(
+        self, mapped: memoryview | None, load: Callable[[int, int], bool] = _is_in_memory
+    ) -> None:
+        """Read from these bytes from now on. With None, every key matches.
+
+        `load(offset, length)` brings a part of them into memory, and returns whether it could.
+        """
+        if mapped is not None:
+            self._load = load
         self._mapped = None if mapped is None else (mapped, mapped.cast("Q"))
 
     def __getitem__(self, index: int) -> int:
         mapped = self._mapped
         if mapped is not None:
             at = index * 8 & -_CHUNK_BYTES
+            if self._expired[page := at // _PAGE_BYTES]:
+                start = page * _PAGE_BYTES
+                if not self._load(start, min(_PAGE_BYTES, len(mapped[0]) - start)):
+                    return _WORD
+                self._expired[page] = 0
             if crc32(mapped[0][at : at + _CHUNK_BYTES]) == self._checksums[at // _CHUNK_BYTES]:
                 return mapped[1][index]
             self._mapped = None

@@ -87,7 +87,13 @@ class StagedBatch:
         return [*self._rows, *self._write.rows()]
 
     def close(self) -> None:
-        """End the batch. Its rows must be durable, or certain not to be committed any more."""
+        """End the batch. Its rows must be durable, or their write must have failed.
+
+        If a hung disk may still complete that write, the blocks stay leased until it has answered.
+        """
+        self._store.replica.once_settled((row.key for row in self._rows), self._close)
+
+    def _close(self) -> None:
         with self._held:
             self._write.close()
 

@@ -368,7 +368,7 @@ class TableCoordinator:
     ) -> None:
         """Run `Tables.write`, and store the upper bound of this node's timestamps with it."""
         begun = self._time()
-        bound = self.timestamps.raised_bound()
+        bound, is_single = self.timestamps.raised_bound(), self.active is self._single
         rows = changes if bound is None else [*changes, bound]
         try:
             await self.active.write(rows, guard, checks, deletes_only, over_limit, new, offered)
@@ -378,7 +378,7 @@ class TableCoordinator:
                 for change in changes:
                     if change.key[TABLE_AT] == Table.OBJECT:
                         self.object_watcher(object_prefix_of(change.key))
-        if bound is not None:
+        if bound is not None and is_single:  # `QuorumTables` may not have waited for it
             self.timestamps.bound_written(bound)
 
     async def edit_catalog(self, edit: Edit) -> Sequence[Update]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -36,8 +37,16 @@ from garage_lite.core.cluster.table.scan import (
 )
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.cluster.table.version_changes import VersionChange
+from garage_lite.core.cluster.timestamps import BOUND_ROW
 from garage_lite.core.disk.replica import Guard
-from garage_lite.core.errors import CallerError, GarageLiteError, InvalidArgument, QuorumNotReached
+from garage_lite.core.errors import (
+    CallerError,
+    DiskNotResponding,
+    GarageLiteError,
+    InvalidArgument,
+    QuorumNotReached,
+)
+from garage_lite.core.health.disks import SLOW_SECONDS
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId, NodeId, VersionId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
@@ -171,13 +180,25 @@ class QuorumTables:
             reserve = is_state or bool(flags & WriteFlags.DELETES)
             control = any(is_catalog(one.key) for one in changes)
             now_ms = self._clock.now_ms()
-            writes.append(self._replica.apply(local, now_ms, None, reserve, control=control))
+            write = self._replica.apply(local, now_ms, None, reserve, control=control)
+            if parts and [one.key for one in local] == [BOUND_ROW]:
+                write = self._write_bound(write, local[0])
+            writes.append(write)
         if len(writes) == 1:
             await writes[0]
             return
         for outcome in await asyncio.gather(*writes, return_exceptions=True):
             if isinstance(outcome, BaseException):
                 raise outcome
+
+    async def _write_bound(self, write: Awaitable[None], bound: Change) -> None:
+        """A coordinator whose own disk hangs serves through its peers. A later write then stores
+        the bound of its timestamps, and Paxos ballots wait for that."""
+        assert isinstance(bound, Update)
+        with suppress(TimeoutError, DiskNotResponding):
+            async with asyncio.timeout(SLOW_SECONDS):
+                await write
+            self._tables.timestamps.bound_written(bound)
 
     def _split(
         self, lookup: Lookup, changes: Sequence[Change]

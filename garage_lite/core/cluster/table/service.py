@@ -47,6 +47,7 @@ from garage_lite.core.cluster.table.messages import (
     require_replicated,
 )
 from garage_lite.core.cluster.table.prefetch import Prefetch, rows_to_prefetch
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     InvalidArgument,
@@ -377,6 +378,7 @@ class RowService:
         """
         return self.can_serve(key) or (await self._wait_for_confirmation() and self.can_serve(key))
 
+    @retries_slow_reads
     async def read(self, op: ReadOp, *arguments: Any) -> ReadResponse:
         """Serve a read from the durable rows. Raises DamagedRow, StorageFailed or Recovering."""
         try:

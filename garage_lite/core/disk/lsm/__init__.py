@@ -3,6 +3,9 @@
 
     store            `MetadataStore`: reads, commits and backpressure
     options          the store's options and status report
+    records          the records that wait for the WAL, and the observers of their rows
+    stalls           fails the writes while the disk is not responding
+    loop_reads       bounds the event loop's wait for a page that is not cached
     reserve          which records a nearly full disk still accepts
     wal_writer       group commit to the WAL files, and their recycling
     memtables        the active and the frozen memtable

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.limits import (
     KIB,
     LOG_FILE_BYTES,
@@ -27,6 +28,9 @@ class MetadataOptions:
     """Function that sleeps the background thread between its steps, given seconds (time.sleep in
     production). With None the thread never sleeps, and the event loop may wait up to 5 ms for the
     GIL."""
+    disk: Disk | None = None
+    """The disk that the store's files report to. With it, writes fail while it is not responding.
+    So do reads, except without `pause`, as in the simulator, which has no threads."""
     snapshots_directory: str | None = None
     """Directory for snapshots; None means a subdirectory of the store. On another file system,
     SSTables are copied instead of hard-linked."""

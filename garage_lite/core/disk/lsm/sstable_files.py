@@ -3,7 +3,8 @@
 A read is served from the block cache or by one short pread. A block that fails its checksum is read
 again through the parity file. If that fails too, it raises DamagedRow for every key that it may
 contain, because falling back to an older SSTable could return a stale value. An SSTable whose
-footer is lost raises DamagedRow for its whole key range, which the manifest records.
+footer is lost raises DamagedRow for its whole key range, which the manifest records. On the event
+loop, any read may also raise DiskNotResponding; see `loop_reads.py`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
@@ -33,7 +35,7 @@ from garage_lite.core.disk.lsm.parity import (
     write_parity,
 )
 from garage_lite.core.disk.lsm.wal_writer import numbered_path
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, DiskNotResponding
 from garage_lite.core.limits import KIB, MEMORY_ROW_CACHE, MIB
 from garage_lite.core.lsm.bloom import CheckedFilter, key_hash, probe
 from garage_lite.core.lsm.cache import ByteCache
@@ -175,7 +177,9 @@ class SSTableFile:
 
     def _map_filter(self) -> None:
         if isinstance(self.words, CheckedFilter) and self._file is not None:
-            self.words.use(self._file.map(self.checked_footer.bloom_offset, 8 * self.word_count))
+            start = self.checked_footer.bloom_offset
+            load = partial(_load_pages, self._file, start, self.suspicion)
+            self.words.use(self._file.map(start, 8 * self.word_count), load)
 
     def close(self) -> None:
         for closer in self._closers:
@@ -432,6 +436,17 @@ def _close(file: File, path: str) -> None:
         file.close()
     except OSError as error:
         _log.warning("%s could not be closed: %s", path, error)
+
+
+def _load_pages(file: File, start: int, suspicion: Suspicion, offset: int, length: int) -> bool:
+    """Read a part of a mapped filter into the kernel's cache, and return whether it is there."""
+    try:
+        return length > 0 and len(file.read_at(start + offset, length)) == length
+    except OSError:
+        suspicion()
+    except DiskNotResponding:
+        pass  # The lookup continues in the blocks, which may be cached.
+    return False
 
 
 def _below(shared: bytes, suffixes: Sequence[bytes], bound: bytes) -> int:

@@ -12,9 +12,10 @@ from collections import Counter, deque
 from typing import Final
 
 from garage_lite.core.disk.lsm.live_files import LiveFiles
+from garage_lite.core.disk.lsm.loop_reads import without_waiting
 from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.sstable_files import ReadContext, SSTableFile
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, DiskNotResponding
 from garage_lite.core.lsm.memtable import Memtable
 from garage_lite.core.metrics import Histogram
 
@@ -62,7 +63,8 @@ class RowEstimate:
         """Cached estimates by SSTable number."""
 
     def by_table(self) -> Counter[int]:
-        """Return the estimated row counts by first key byte. Damaged SSTables are skipped."""
+        """Return the estimated row counts by first key byte. SSTables that can't be read at once
+        are skipped."""
         found = _count_memtable(self._memtables.active)
         if self._memtables.frozen is not None:
             found += _count_memtable(self._memtables.frozen.table)
@@ -71,8 +73,9 @@ class RowEstimate:
         for number, sstable in list(opened.items()):
             if number not in self._sstables:
                 try:
-                    self._sstables[number] = _count_sstable(sstable, self._access)
-                except DamagedRow:
+                    with without_waiting():
+                        self._sstables[number] = _count_sstable(sstable, self._access)
+                except (DamagedRow, DiskNotResponding):
                     continue
             found += self._sstables[number]
         return found

@@ -19,27 +19,30 @@ import errno
 import itertools
 import logging
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, cast
 
 from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.lsm.compactor import Compactor
 from garage_lite.core.disk.lsm.live_files import LiveFiles
+from garage_lite.core.disk.lsm.loop_reads import LoopReads
 from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.options import CompactionReport, MetadataOptions, MetadataStatus
+from garage_lite.core.disk.lsm.records import PendingRecord, RowObserver, notify, overlay_of
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS, Recovered, recover
 from garage_lite.core.disk.lsm.reserve import Admission, Reserve
 from garage_lite.core.disk.lsm.scrubber import Listener, Scrubber
 from garage_lite.core.disk.lsm.snapshot import DamagedLog, WalPart, prune_snapshots, take_snapshot
 from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, min_bound
+from garage_lite.core.disk.lsm.stalls import StallWatch
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
 from garage_lite.core.disk.lsm.wal_writer import WalWriter
 from garage_lite.core.errors import (
     DamagedRow,
     DataDirError,
     DiskFull,
+    DiskNotResponding,
     NodeError,
     StorageFailed,
     Unavailable,
@@ -56,57 +59,6 @@ from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_
 from garage_lite.core.ports import Clock, Entropy, Files
 
 _log: Final = logging.getLogger(__name__)
-
-
-@dataclass(slots=True)
-class PendingRecord:
-    payload: bytes
-    kind: int
-    rows: Sequence[tuple[bytes, bytes | None]]
-    drops: list[Range]
-    future: asyncio.Future[None]
-    then: Callable[[], None] | None = None
-    """Callback to run once the record is durable, even if no caller still awaits `future`."""
-
-    def complete(self) -> None:
-        """Run the callback and resolve the future, now that the record is durable."""
-        if self.then is not None:
-            try:
-                self.then()
-            except Exception:  # one failing callback must not affect the others
-                _log.exception("a metadata change listener failed")
-        if not self.future.done():
-            self.future.set_result(None)
-
-
-def overlay_of(batch: Sequence[PendingRecord], suffix_bytes: Mapping[int, int]) -> Overlay:
-    """Return an overlay with the net rows of some records and the ranges dropped beneath them."""
-    left = Overlay(suffix_bytes)
-    for waiting in batch:
-        for dropped in waiting.drops:
-            left.drop(*dropped)
-        left.add(waiting.rows)
-    return left
-
-
-class RowObserver(Protocol):
-    """An observer that is called for each batch of records just before readers can see it.
-
-    No other code runs between the call and the batch becoming visible.
-    """
-
-    def written(
-        self,
-        rows: Mapping[bytes, bytes | None],
-        drops: Iterable[tuple[bytes, bytes]],
-        before: Callable[[bytes], bytes | None],
-    ) -> None:
-        """Observe a batch that drops the ranges `drops` and then leaves `rows`.
-
-        Each key occurs once, and None means deleted. `before(key)` returns the value that readers
-        have seen so far and may raise DamagedRow. This method must not raise.
-        """
-        ...
 
 
 __all__ = ["MetadataOptions", "MetadataStatus", "MetadataStore"]
@@ -166,12 +118,14 @@ class MetadataStore:
         self._queued = Overlay(options.suffix_bytes)
         self._writing = Overlay(options.suffix_bytes)
         self._waiting: list[PendingRecord] = []
+        self._in_wal: list[PendingRecord] = []  # the records that are being written
         self._waiting_bytes = 0
         self.busy = False  # whether any record is queued for the WAL or being written
         self.is_read_only = found.is_read_only
         self._failed = _READ_ONLY if found.is_read_only else ""
         self._closed = False
         self._waiters: list[asyncio.Future[None]] = []
+        self._stalls = StallWatch(options.disk, self._give_up)
         self.commits = CommitTimes()
         self._access = ReadContext(
             ByteCache(options.block_cache_bytes), ByteCache(options.index_cache_bytes)
@@ -208,6 +162,8 @@ class MetadataStore:
         pause = self._compactor.pause
         self._scrubber = Scrubber(self._live_files, self._pool, pause, found.repaired)
         self._after_replay(found)
+        if options.pause is not None:
+            self._live_files.expire_filter_pages()
 
     def _after_replay(self, found: Recovered) -> None:
         if found.is_read_only:
@@ -238,6 +194,8 @@ class MetadataStore:
         """
         chosen = options or MetadataOptions()
         new_id = entropy.token(16)
+        if chosen.disk is not None and chosen.pause is not None:
+            files = cast(Files, LoopReads(files, chosen.disk))
         found = await asyncio.get_running_loop().run_in_executor(
             None,
             lambda: recover(
@@ -347,8 +305,9 @@ class MetadataStore:
 
         The rows are in the writers' view on return. The future resolves once they are durable and
         in the readers' view. It can fail with StorageFailed or DiskFull, after which the rows are
-        in neither view; after StorageFailed they may reappear when the store is reopened.
-        Cancelling the future does not withdraw the write.
+        in neither view; after StorageFailed they may reappear when the store is reopened. After
+        DiskNotResponding they may still become durable; see `stalls.py`. Cancelling the future does
+        not withdraw the write.
 
         `then` is called once the rows are durable, before the waiting caller resumes. `reserve`
         is the reserved space that the record may use on a full disk.
@@ -362,6 +321,7 @@ class MetadataStore:
     def _admit(self, rows: Sequence[Row], reserve: Reserve) -> bytes:
         if self._closed or self._failed:
             raise Unavailable(self._failed or "the metadata store is closed")
+        self._stalls.check()
         payload = pack_rows(rows)
         if len(payload) > min(TRANSACTION_BYTES_MAX, self._wal.record_bytes_max):
             raise ValueError(f"a transaction of {len(payload)} bytes is too big")
@@ -413,11 +373,34 @@ class MetadataStore:
         if many rows have been deleted, and then raises its errors except DiskFull.
         """
         if self.admission.needs_compaction:
-            await self.admission.compact()
+            await self._stalls.in_time(self.admission.compact())
         while self._crowded():
-            future: asyncio.Future[None] = self._loop.create_future()
-            self._waiters.append(future)
-            await future
+            self._stalls.check()
+            await self._progress()
+
+    def _progress(self) -> asyncio.Future[None]:
+        """Return a future for the next progress of the WAL or the compactor, or for a stall."""
+        self._waiters.append(self._loop.create_future())
+        self._stalls.watch(self._is_awaited)
+        return self._waiters[-1]
+
+    def _is_awaited(self) -> bool:
+        return self.busy or bool(self._waiters)
+
+    def _give_up(self, error: DiskNotResponding) -> None:
+        self._stalls.has_abandoned = bool(self._in_wal)
+        for waiting in self._in_wal:
+            if not waiting.future.done():
+                waiting.future.set_exception(error)
+        self._fail_records([], error)
+        self._wake()
+
+    def once_settled(self, keys: Iterable[bytes], then: Callable[[], None]) -> None:
+        """Call `then` now, or later if a record that has failed may still write one of the keys."""
+        if self._stalls.has_abandoned and any(key in self._writing.rows for key in keys):
+            self._stalls.on_settled.append(then)
+        else:
+            then()
 
     def _crowded(self) -> bool:
         if self._failed or self._closed:
@@ -435,14 +418,16 @@ class MetadataStore:
         batch, self._waiting = self._waiting, []
         self._writing, self._queued = self._queued, Overlay(self._options.suffix_bytes)
         entries = [(w.payload, w.kind) for w in batch]
-        begun = self._clock.monotonic_us()
+        begun, self._in_wal = self._clock.monotonic_us(), batch
+        self._stalls.watch(self._is_awaited)
         job = self._loop.run_in_executor(self._writer, self._wal.write, entries)
         job.add_done_callback(lambda done: self._written(batch, begun, done))
 
     def _written(self, batch: list[PendingRecord], begun: int, job: asyncio.Future[int]) -> None:
         """Handle a finished WAL write: the records written are durable and become visible to
         readers."""
-        error = job.exception()
+        error, self._in_wal = job.exception(), []
+        self._stalls.settle()
         if error is not None:
             self._stop_writing(f"the metadata log can't be written: {error}", batch, error)
             return
@@ -455,7 +440,7 @@ class MetadataStore:
             self._writing = overlay_of(batch, self._options.suffix_bytes)
         for observer in (self.observer, self.listing_observer, self.usage_observer):
             if observer is not None:
-                observer.written(self._writing.rows, self._writing.drops, self.get)
+                notify(observer, self._writing, self.get)
         for dropped in self._writing.drops:
             self._memtables.drop(dropped)
             self._live_files.drop(dropped)
@@ -483,10 +468,10 @@ class MetadataStore:
             self._loop.run_in_executor(self._writer, self._wal.record_sequence)
 
     def _is_in_sstables(self, key: bytes) -> bool:
-        """Return whether an SSTable has a row or a deletion with this key, or damage hides that."""
+        """Return whether an SSTable has a row or a deletion with this key, or that is unknown."""
         try:
             return self._live_files.view.get(key, self._access) is not ABSENT
-        except DamagedRow:
+        except (DamagedRow, DiskNotResponding):
             return True
 
     def _fail_records(self, batch: list[PendingRecord], error: NodeError) -> None:
@@ -565,12 +550,11 @@ class MetadataStore:
                 raise StorageFailed(self._failed)
             if self._compactor.disk_full:
                 raise DiskFull
+            self._stalls.check()
             if self._memtables.frozen is None:
                 self._memtables.freeze(self._sequence)
             self._compactor.wake()
-            future: asyncio.Future[None] = self._loop.create_future()
-            self._waiters.append(future)
-            await future
+            await self._progress()
 
     async def compact(self) -> CompactionReport:
         """Remove all dead rows that are durable now from the disk, except in damaged SSTables.
@@ -579,6 +563,9 @@ class MetadataStore:
         """
         if self._closed or self._failed:
             raise Unavailable(self._failed or "the metadata store is closed")
+        return await self._stalls.in_time(self._compact())
+
+    async def _compact(self) -> CompactionReport:
         try:
             before, _ = await self._live_files.disk_usage()
             await self._compactor.reclaimer.compact()
@@ -651,6 +638,9 @@ class MetadataStore:
                 f"a snapshot can't be named {name!r}: use only letters, digits, dots, underscores "
                 "and hyphens"
             )
+        return await self._stalls.in_time(self._snapshot(path))
+
+    async def _snapshot(self, path: str) -> str:
         await self.scrub(paced=False)
         try:
             await self._take_snapshot(path)
@@ -748,8 +738,9 @@ class MetadataStore:
         )
 
     async def is_alive(self) -> None:
-        """Return once the WAL writer thread has finished all previously submitted work."""
-        await self._loop.run_in_executor(self._writer, int)
+        """Return once the WAL writer thread has finished all previously submitted work, or waits
+        for the disk. A restart would not help then, and would end the console and the alerts."""
+        await self._stalls.ping(self._writer)
 
     async def close(self) -> None:
         """Wait for pending writes, then close the files. Further writes are rejected."""
@@ -757,9 +748,9 @@ class MetadataStore:
             return
         self._closed = True
         while self.busy:
-            future: asyncio.Future[None] = self._loop.create_future()
-            self._waiters.append(future)
-            await future
+            self._waiters.append(self._loop.create_future())
+            await self._waiters[-1]
+        self._stalls.close()
         if self._recording is not None:
             self._recording.cancel()
         await self._compactor.stop()
@@ -770,5 +761,4 @@ class MetadataStore:
             _log.error("the metadata log could not be closed: %s", error)
         self._writer.shutdown()
         self._pool.shutdown()
-        for opened in self._live_files.opened.values():
-            opened.close()
+        self._live_files.close()

@@ -32,6 +32,7 @@ from garage_lite.core.disk.pack.index import PackIndex, set_location, set_state
 from garage_lite.core.errors import (
     BlockCorrupt,
     DiskFull,
+    DiskNotResponding,
     DiskUnavailable,
     InvariantBroken,
     StorageFailed,
@@ -262,7 +263,7 @@ class PackWrite(BlockWrite):
             block, location = each.record
             try:
                 is_indexed = self._packs.index.location(block) == location
-            except StorageFailed:
+            except (StorageFailed, DiskNotResponding):
                 is_indexed = False
             each.pack.has_garbage |= not is_indexed
             if is_indexed:

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final, Protocol
 
 from garage_lite.core.cluster.table.scan import ReadFolded
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.lsm.merge import DELETIONS_PER_EMPTY_BATCH
@@ -75,6 +76,7 @@ class Listing:
     def __init__(self, rows: ListingSource) -> None:
         self._rows = rows
 
+    @retries_slow_reads
     async def objects(
         self,
         bucket: BucketId,
@@ -97,6 +99,7 @@ class Listing:
         await self._fill(builder, key_range.end, Delimiter(len(prefix), delimiter, False), limit)
         return builder.page
 
+    @retries_slow_reads
     async def versions(
         self,
         bucket: BucketId,

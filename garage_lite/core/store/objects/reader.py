@@ -26,7 +26,14 @@ from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.scan import Row
-from garage_lite.core.errors import BlockMissing, ContentGone, DamagedRow, DiskSlow, StorageFailed
+from garage_lite.core.errors import (
+    BlockMissing,
+    ContentGone,
+    DamagedRow,
+    DiskNotResponding,
+    DiskSlow,
+    StorageFailed,
+)
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import (
     ENCRYPTION_OVERHEAD,
@@ -156,7 +163,7 @@ def _local_rows(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
         for keys, values in storage.tables.durable().scan(first, after_prefix(prefix)):
             here = here or bool(keys)
             yield from zip(keys, values, strict=True)
-    except DamagedRow:
+    except (DamagedRow, DiskNotResponding):
         return
     if not here:
         yield from (row for row in storage.tables.prefetched.first_rows(prefix) if row[0] >= first)
@@ -621,7 +628,7 @@ def _only_block(storage: Storage, bucket: BucketId, version: ObjectVersion) -> B
         return None
     try:
         page = storage.tables.durable().get(page_row(bucket, DataId(version.id), end=version.size))
-    except DamagedRow:  # The general path asks the other replicas.
+    except (DamagedRow, DiskNotResponding):  # The general path asks the other replicas.
         return None
     blocks = decode_page(page) if page else []
     return blocks[0] if len(blocks) == 1 and blocks[0].size == version.size else None

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.cluster.table.version_changes import Versions
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import BlockMissing, CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
@@ -284,6 +285,7 @@ class Objects:
 
     # --- head and read
 
+    @retries_slow_reads
     async def head(
         self, bucket: BucketId, key: bytes, version_id: str | None = None
     ) -> ObjectVersion:
@@ -306,6 +308,7 @@ class Objects:
         except NoSuchKey:
             return None
 
+    @retries_slow_reads
     async def read(
         self,
         bucket: BucketId,

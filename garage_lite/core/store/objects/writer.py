@@ -48,7 +48,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.replica import Guard
-from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
+from garage_lite.core.errors import DiskFull, DiskNotResponding, GarageLiteError, Unavailable
 from garage_lite.core.ids import BucketId, DataId, NodeId, VersionId
 from garage_lite.core.limits import (
     BLOCK_BYTES,
@@ -434,6 +434,8 @@ class DataWriter:
                 if row is not None and Pending.decode(row).state is PendingState.DONE:
                     return
             if self._last_write is not None:
+                if _has_hung(self._last_write):
+                    return  # It may still succeed. If not, the pending row expires.
                 # The commit may have reached some replicas. If too many have applied it, the fence
                 # fails and the data stays.
                 not_done = Precondition(PreconditionKind.NOT_DONE, self._row)
@@ -679,6 +681,10 @@ class DataWriter:
         storage = self._storage
         pending = Pending(state, self._lease_until_ms, storage.node, storage.boot)
         return Update(self._row, pending.encode())
+
+
+def _has_hung(task: asyncio.Task[None]) -> bool:
+    return not task.cancelled() and isinstance(task.exception(), DiskNotResponding)
 
 
 async def _failed(task: asyncio.Task[None]) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.cluster.sync.losses import reportable
+from garage_lite.core.disk.lsm.loop_reads import without_waiting
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
@@ -132,7 +133,8 @@ async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
     # Read this first: a check that finishes later may queue blocks that the count does not see.
     is_checking = context.workers.is_checking()
     try:
-        missing = await missing_blocks(context.workers.resync)
+        with without_waiting():
+            missing = await missing_blocks(context.workers.resync)
     except NodeError as error:
         log.debug("missing blocks cannot be counted: %s", error.message)
         missing, is_checking = MissingBlocks(context.workers.resync.persistent_errors, 0), True
